@@ -79,13 +79,18 @@ interface Grant {
   readonly token: Buffer;
 }
 
+/** The two things that a caller can be denied, as the log words them. */
+const LOG_IN = "log in on the etcd port";
+const CALL = "call the etcd port";
+
 const NO_CERTIFICATE =
   "kvraft: this port needs a valid client certificate of its authority; the node's log says why one was refused";
 const NO_CREDENTIALS = new Refusal("the caller has neither a token nor a certificate of the port's authority");
 
 export function authService(replica: Replica, host: AuthHost): AuthService & { close(): void } {
   const { users } = host;
-  const authenticator = users && new Authenticator(host, users, replica);
+  // A cluster without users has no authentication, so every caller is the owner.
+  const authenticator = users === null ? null : new Authenticator(host, users, replica);
   const rightsHost = { replica, host, confirmation: authenticator?.confirmation };
   const checkCertificate = ({ certificate, address }: Credentials, what: string): void => {
     if (host.needsCertificate && certificate === undefined) {
@@ -96,13 +101,13 @@ export function authService(replica: Replica, host: AuthHost): AuthService & { c
   return {
     authStatus: async () => ({ header: replica.header(), enabled: authenticator !== null }),
     authenticate: async (request, call) => {
-      checkCertificate(call.credentials, "log in on the etcd port");
+      checkCertificate(call.credentials, LOG_IN);
       if (authenticator === null) throw etcdError("authNotEnabled");
       const token = await authenticator.logIn(request, call);
       return { header: replica.header(), token };
     },
     identify: (credentials) => {
-      checkCertificate(credentials, "call the etcd port");
+      checkCertificate(credentials, CALL);
       const rightsOf = (identity: Identity): Rights => new CallerRights(rightsHost, identity, credentials);
       if (authenticator === null) return rightsOf(OWNER);
 
@@ -146,19 +151,24 @@ class Authenticator {
   /** Returns undefined if the verdict has to wait for a confirmation of the users. @throws EtcdError */
   identify(credentials: Credentials): Identity | undefined {
     const { token = "" } = credentials;
-    const isByCertificate = this.#isByCertificate(credentials);
-    if (!isByCertificate && token === "") {
+    if (!this.#isByCertificate(credentials) && token === "") {
       // etcd's clients call without a token on purpose, and recognize this error as the sign that they must log in.
-      if (this.#host.isCertificateEnough) this.#refuse(credentials, NO_CREDENTIALS, "userEmpty");
+      if (this.#host.isCertificateEnough) this.#logRefusal(CALL, credentials, NO_CREDENTIALS);
       throw etcdError("userEmpty");
     }
 
-    const login = this.#identityOf(credentials);
-    const isRefused = login instanceof Refusal;
-    // Newer users could change the verdict if a user was accepted, or if a certificate or a user's token was refused.
-    const dependsOnUsers = isRefused ? isByCertificate || USER_TOKEN_KINDS.has(token[0]) : login.user !== null;
-    const mustWait = dependsOnUsers && !this.confirmation.isFinal(/* isAllowed */ !isRefused);
-    return mustWait ? undefined : this.#admitOrRefuse(credentials, login);
+    const verdict = this.#identityOf(credentials);
+    return this.#isFinal(credentials, verdict) ? this.#admitOrRefuse(credentials, verdict) : undefined;
+  }
+
+  /** Whether the node may act on a verdict without waiting for a confirmation of its users. */
+  #isFinal(credentials: Credentials, verdict: Identity | Refusal): boolean {
+    if (verdict instanceof Refusal) {
+      const claimsToBeUser = this.#isByCertificate(credentials) || USER_TOKEN_KINDS.has(credentials.token?.[0]);
+      return !claimsToBeUser || this.confirmation.isFinal(/* isAllowed */ false);
+    }
+    const isOwner = verdict.user === null;
+    return isOwner || this.confirmation.isFinal(/* isAllowed */ true);
   }
 
   /** Identifies a caller for which `identify` has returned undefined. @throws EtcdError */
@@ -167,24 +177,24 @@ class Authenticator {
     return this.#admitOrRefuse(credentials, this.#identityOf(credentials));
   }
 
-  /** Acts on a verdict: throws a refusal's error, or returns the login. It logs a certificate's first call. */
-  #admitOrRefuse(credentials: Credentials, login: Identity | Refusal): Identity {
+  /** Acts on a verdict: throws a refusal's error, or returns the identity. It logs a certificate's first call. */
+  #admitOrRefuse(credentials: Credentials, verdict: Identity | Refusal): Identity {
     const { certificate, address } = credentials;
     const isByCertificate = this.#isByCertificate(credentials);
-    if (login instanceof Refusal) {
-      this.#refuse(credentials, login, isByCertificate ? "permissionDenied" : "invalidAuthToken");
+    if (verdict instanceof Refusal) {
+      this.#logRefusal(CALL, credentials, verdict);
+      throw etcdError(isByCertificate ? "permissionDenied" : "invalidAuthToken");
     }
     if (isByCertificate && certificate !== undefined && !this.#loggedIn.has(certificate)) {
       this.#loggedIn.add(certificate);
-      this.#logLogin(login.user, address);
+      this.#logLogin(verdict.user, address);
     }
-    return login;
+    return verdict;
   }
 
-  #refuse({ address }: Credentials, { reason, name }: Refusal, error: Parameters<typeof etcdError>[0]): never {
-    const what = error === "authFailed" ? "log in on the etcd port" : "call the etcd port";
-    this.#host.logDenial({ ...(name !== undefined && { name }), address }, `${what}: ${reason}`);
-    throw etcdError(error);
+  #logRefusal(what: string, { address }: Credentials, { reason, name }: Refusal): void {
+    const caller = name === undefined ? { address } : { name, address };
+    this.#host.logDenial(caller, `${what}: ${reason}`);
   }
 
   /** Whether a caller is identified without a token. */
@@ -237,16 +247,20 @@ class Authenticator {
     const { credentials } = call;
     if (this.#host.keyring.secret === undefined) throw etcdError("authNotEnabled");
     const grant = await this.#grantFor(request, call);
-    if (grant instanceof Refusal) this.#refuse(credentials, grant, "authFailed");
+    if (grant instanceof Refusal) {
+      this.#logRefusal(LOG_IN, credentials, grant);
+      throw etcdError("authFailed");
+    }
     this.#logLogin(grant.user, credentials.address);
     return grant.token.toString();
   }
 
   async #grantFor({ name, password }: AuthenticateRequest, call: Call): Promise<Grant | Refusal> {
     const { certificate, address } = call.credentials;
-    const asNodeSecret =
-      name === ROOT_USER && this.#acceptedSecrets.find(({ passwords }) => passwords.isNodeSecret(password));
-    if (asNodeSecret) return { user: null, token: asNodeSecret.tokens.ofOwner };
+    if (name === ROOT_USER) {
+      const asNodeSecret = this.#acceptedSecrets.find(({ passwords }) => passwords.isNodeSecret(password));
+      if (asNodeSecret !== undefined) return { user: null, token: asNodeSecret.tokens.ofOwner };
+    }
 
     const asClientSecret = this.#acceptedSecrets.find(({ passwords }) => passwords.isClientSecret(password));
     if (asClientSecret !== undefined) {
@@ -257,11 +271,10 @@ class Authenticator {
     const secret = parseUserSecret(password.trim()) ?? parseUserSecret(`${name}:${password.trim()}`);
     if (secret?.name === name) return this.#tryLogin(call, () => this.#grantForUser(secret, address));
 
-    const wrong = name === ROOT_USER ? "is not the nodes' secret" : "is neither a user's nor the clients' secret";
-    return new Refusal(
-      `the password ${secret ? "is the secret of another user" : wrong}`,
-      this.#users.find(name)?.name,
-    );
+    const knownName = this.#users.find(name)?.name;
+    if (secret) return new Refusal("the password is the secret of another user", knownName);
+    if (name === ROOT_USER) return new Refusal("the password is not the nodes' secret", knownName);
+    return new Refusal("the password is neither a user's nor the clients' secret", knownName);
   }
 
   /** Tries a login against the node's present users. If they are unconfirmed and refuse it, waits and tries again. */
@@ -286,10 +299,10 @@ class Authenticator {
   }
 
   async #grantForUser(secret: UserSecret, address: string): Promise<Grant | Refusal> {
-    const { name } = secret;
-    // A user's secret contains a signing key of the nodes that issued it (`secret.nodes`), so this cheap test refuses
-    // callers that never had a secret of this cluster. The nodes' earlier keys are stored with the users.
-    if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes)) {
+    const { name, nodes: issuerKey } = secret;
+    // A user's secret contains a signing key of the nodes that issued it, so this cheap test refuses callers that never
+    // had a secret of this cluster. The nodes' earlier keys are stored with the users.
+    if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(issuerKey)) {
       return new Refusal("the password is a secret of another cluster", this.#users.find(name)?.name);
     }
 
@@ -308,8 +321,9 @@ class Authenticator {
 
     // Nodes of an older cluster version may be unable to check a signed token, so the user then gets an HMAC token.
     // But an HMAC token stands for the user's current secret, so a login with its previous secret is always signed.
-    const maySign = supports(this.#replica.server.versions.cluster, "userDetails") || verifier !== user.verifier;
-    if (maySign) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
+    const canAllNodesCheck = supports(this.#replica.server.versions.cluster, "userDetails");
+    const isPreviousSecret = verifier !== user.verifier;
+    if (canAllNodesCheck || isPreviousSecret) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
     return { user, token: (this.#acceptedSecrets[0] as AcceptedSecret).tokens.of(TokenKind.userSecret, user) };
   }
 
@@ -350,10 +364,13 @@ class Authenticator {
 
   /** Waits until one interval after the previous verification. @throws EtcdError if too many logins are waiting. */
   async #awaitTurnToVerify(address: string): Promise<void> {
-    if (!this.#waiting.tryTake(address, 1)) throw etcdError("tooManyRequests");
+    const mayWait = this.#waiting.tryTake(address, 1);
+    if (!mayWait) throw etcdError("tooManyRequests");
     await this.#turn.take(address, 1);
     this.#waiting.change(address, -1);
-    void this.#replica.runtime.clock.sleep(VERIFY_INTERVAL_MS).then(() => this.#turn.change(address, -1));
+
+    const releaseTurn = (): void => this.#turn.change(address, -1);
+    void this.#replica.runtime.clock.sleep(VERIFY_INTERVAL_MS).then(releaseTurn);
   }
 }
 

@@ -150,7 +150,12 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
 
   return {
     status,
-    health: () => (checking ??= checkHealth().finally(() => (checking = undefined))),
+    health: () => {
+      checking ??= checkHealth().finally(() => {
+        checking = undefined;
+      });
+      return checking;
+    },
     memberList: async () => {
       const members = (await host.members()).map(({ id, isVoter, peerUrl, clientUrl }) => ({
         id: memberIdOf(id),

@@ -38,6 +38,8 @@ const OLDEST_KEY: M.RangeRequest = {
   sortOrder: SortOrder.ascend,
   sortTarget: SortTarget.created,
 };
+/** Reads the one key of a range that was created last. */
+const NEWEST_KEY: M.RangeRequest = { ...OLDEST_KEY, sortOrder: SortOrder.descend };
 const PUT: M.PutRequest = { key: "", value: "", lease: 0, prevKv: false, ignoreValue: false, ignoreLease: false };
 const NO_OP: M.RequestOp = { requestRange: null, requestPut: null, requestDeleteRange: null, requestTxn: null };
 const WATCH = {
@@ -99,9 +101,9 @@ export function concurrencyService(replica: Replica, watchService: WatchService)
 
     async resign(request, call) {
       const leader = leaderOf(request);
-      return {
-        header: (await ifLeader(leader, { requestDeleteRange: { ...KEY_DEFAULTS, key: leader.key } }, call)).header,
-      };
+      const requestDeleteRange = { ...KEY_DEFAULTS, key: leader.key };
+      const { header } = await ifLeader(leader, { requestDeleteRange }, call);
+      return { header };
     },
 
     async leader({ name }, call) {
@@ -129,6 +131,15 @@ function isSameWrite(kv: M.KeyValue, other: M.KeyValue | undefined): boolean {
   return other !== undefined && kv.modRevision === other.modRevision && bytesOf(kv).equals(bytesOf(other));
 }
 
+/**
+ * Returns a range that holds only the leader's key, for an observer's watch. If this replica turns out to differ from
+ * the others, that watch must be cancelled, because it may have reported a wrong leader. The Watch service then cancels
+ * every watch of a range, but would spare a watch of the single key, taking it for a lock waiter's.
+ */
+function rangeOfLeader(key: ByteString): Span {
+  return { key, rangeEnd: `${key}\0` };
+}
+
 /** Serves an Observe stream, which sends each new leader of the election that its first request names. */
 function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): Inbound<M.LeaderRequest> {
   const stop = new AbortController();
@@ -140,7 +151,8 @@ function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): 
       await untilConfirmed(call, Infinity);
       if (stop.signal.aborted) return;
       call.rights.check("read", response.kv.key, "");
-      if (!out.send(response) && !stop.signal.aborted) await new Promise<void>((resolve) => (resume = resolve));
+      const isKeepingUp = out.send(response);
+      if (!isKeepingUp && !stop.signal.aborted) await new Promise<void>((resolve) => (resume = resolve));
     }
   };
   return {
@@ -228,11 +240,13 @@ class Queues {
   ): Promise<[header: M.ResponseHeader, own: M.KeyValue | undefined, predecessor: M.KeyValue | undefined]> {
     // The predecessor is the newest key that was created before `created`. A maximum of 0 would mean "no limit", so for
     // a key of revision 1 the maximum is -1, which matches no key.
-    const earlier = { ...queue, sortOrder: SortOrder.descend, maxCreateRevision: created - 1 || -1 };
-    const success = [{ key }, earlier].map((range) => ({
-      ...NO_OP,
-      requestRange: { ...OLDEST_KEY, ...range, keysOnly: true },
-    }));
+    const maxCreateRevision = created > 1 ? created - 1 : -1;
+    const ranges = [
+      { ...OLDEST_KEY, key, keysOnly: true },
+      { ...NEWEST_KEY, ...queue, maxCreateRevision, keysOnly: true },
+    ];
+    const success = ranges.map((requestRange) => ({ ...NO_OP, requestRange }));
+
     await untilConfirmed(call, Infinity);
     const { header, responses = [] } = await this.#kv.txn({ compare: [], success, failure: [] }, call);
     const [own, predecessor] = responses.map(({ responseRange }) => responseRange?.kvs?.at(0));
@@ -259,7 +273,8 @@ class Queues {
   async *leaders(name: ByteString, call: Call, signal: AbortSignal): AsyncGenerator<M.LeaderResponse> {
     const queue = queueOf(name);
     let last: M.KeyValue | undefined;
-    for (let isReread = false; ; isReread = true) {
+    let isReread = false;
+    for (;;) {
       // Read the head of the queue. Only the first read is linearizable.
       if (isReread) await untilConfirmed(call, Infinity);
       const { header, kvs } = await this.#kv.range({ ...OLDEST_KEY, ...queue, serializable: isReread }, call);
@@ -267,23 +282,24 @@ class Queues {
       if (leader !== undefined && !isSameWrite(leader, last)) yield { header, kv: leader };
 
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
-      for (let revision = header.revision as number, keepsFollowing = true; keepsFollowing;) {
-        // If this replica turns out to differ from the others, the node cancels its watches. It spares the watches of a
-        // single contender's key (`#isLockWaiter` in watch/stream.ts). This watch must be cancelled, because it may
-        // have reported a wrong leader. So it names the leader's key as a range.
-        const watched = leader ? { key: leader.key, rangeEnd: `${leader.key}\0` } : queue;
+      let revision = header.revision as number;
+      let isDeleted = false;
+      while (!isDeleted) {
+        const watched = leader === undefined ? queue : rangeOfLeader(leader.key);
         const events = await this.#nextEvents([watched], revision, call, signal);
-        keepsFollowing = events.length > 0;
+        if (events.length === 0) break;
+
         for (const { type, kv } of events) {
           revision = kv.modRevision as number;
           if (leader !== undefined && kv.key !== leader.key) continue;
-
-          // A put is the leader's new value, or the first leader. After a delete, the outer loop reads the queue again.
-          keepsFollowing &&= type === EventType.put;
-          if (keepsFollowing) yield { header: this.#replica.header(revision), kv: (leader = kv) };
+          isDeleted = type !== EventType.put;
+          if (isDeleted) break;
+          leader = kv;
+          yield { header: this.#replica.header(revision), kv };
         }
       }
       last = leader;
+      isReread = true;
     }
   }
 

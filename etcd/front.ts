@@ -16,7 +16,7 @@ import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { probeService } from "./probes.js";
 import { Replica } from "./replica.js";
-import type { Rights, Services, Unary } from "./rpc.js";
+import { isPending, type AuthService, type Rights, type Services, type Unary, type WatchService } from "./rpc.js";
 import { snapshotService } from "./snapshot-service.js";
 import { watchService } from "./watch/index.js";
 import { CALL_BYTES, listen, type MetricsSource } from "./wire/index.js";
@@ -75,10 +75,7 @@ export interface Front {
  * calls that wait for a lock.
  */
 const MAX_CALLS_IN_FLIGHT = 8192;
-/**
- * Streams that require a leader end after this many election timeouts without one, as in etcd. A new stream waits as
- * long.
- */
+/** Streams that require a leader end after this many election timeouts without one, as in etcd. */
 const LEADER_LOSS_TIMEOUTS = 3;
 const DEFAULT_MAX_WATCHES = 250_000;
 const HEAP_BYTES_PER_WATCH = 4096;
@@ -96,24 +93,11 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
 
   const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
   const replica = new Replica({ server, client, runtime, clusterId, memberId: memberIdOf(options.cluster.id) });
-  // `listener` is the port, which is opened below, once the services exist.
+  // While the port (`listener`, opened below) has clients, `notices` asks the leader to announce its commits at once,
+  // so that the watches on a follower are prompt.
   const notices = new CommitNotices(replica, () => listener.connections > 0, logger);
   const watches = watchService(replica, { memory, maxWatches });
   const auth = authService(replica, options.auth);
-
-  // Sort the methods by two policies. A `confirmed` method waits until the node knows that its copy of the users is
-  // current (confirmed-calls.ts). A `bounded` method counts against `maxInFlight`. The methods that are picked out by
-  // name here lack one policy or both, and all others get both.
-  const { range, txn, ...kv } = kvService(replica, options.maxTxnOps);
-  const { health, status, memberList, ...cluster } = clusterService(replica, options.cluster);
-  const { leaseKeepAlive, ...leases } = leaseService(replica);
-  const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
-  const maintenance = { ...cluster, ...hashService(replica), authStatus: auth.authStatus };
-  // In a small heap, the maximum is three quarters of the calls that fit into memory.
-  const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
-  // These four methods may run on the rights that the node last confirmed, so they work while the cluster has no
-  // majority. Range and Txn decide that for each request.
-  const servedWithoutMajority = { range, txn, status, memberList };
 
   let isSharded = false;
   /** Runs for each call, once its caller has been identified. */
@@ -124,34 +108,16 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   };
 
   const services: Services = {
-    ...bounded(
-      { ...servedWithoutMajority, ...confirmed({ ...kv, ...leases, ...concurrency, ...maintenance }) },
-      maxInFlight,
-    ),
-    // Lock and Campaign may wait for other clients indefinitely, so they are not bounded.
-    ...confirmed({ lock, campaign }),
-    ...probeService(replica, options.cluster, health),
-    health,
-    leaseKeepAlive,
-    observe,
-    ...snapshotService(replica),
-    watch: watches.watch,
-    authenticate: auth.authenticate,
+    ...methodsOf(replica, watches, auth, options),
     identify: (credentials) => {
       const rights = auth.identify(credentials);
-      // A function stands for rights that are known only after a wait (`PendingRights`).
-      return typeof rights === "function" ? (signal) => rights(signal).then(accept) : accept(rights);
+      if (!isPending(rights)) return accept(rights);
+      return (signal) => rights(signal).then(accept);
     },
   };
 
-  // Count the finished calls for `Front.calls`: by method, and then with the gRPC status code as the index.
-  const callCounts = new Map<string, number[]>();
-  const onCall = (method: string, code: number): void => {
-    let byStatus = callCounts.get(method);
-    if (byStatus === undefined) callCounts.set(method, (byStatus = []));
-    byStatus[code] = (byStatus[code] ?? 0) + 1;
-  };
-
+  const callCounts = new CallCounts();
+  const leaderlessMs = LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs;
   const stop = (): void => {
     notices.close();
     watches.close();
@@ -170,12 +136,13 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     replacedBytes: replacedBytesOf(server.store),
     clock: runtime.clock,
     logger,
-    onCall,
+    onCall: (method, status) => callCounts.add(method, status),
     metrics: options.metrics,
     limits: { maxRequestBytes: options.maxRequestBytes },
     hasLeader: () => replica.leader !== null,
-    leaderWaitMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
-    leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
+    // A new stream waits for a leader as long as an open stream outlasts the lack of one.
+    leaderWaitMs: leaderlessMs,
+    leaderLossMs: leaderlessMs,
   }).catch((error: unknown) => {
     stop();
     throw error;
@@ -194,8 +161,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     compactPeriodically: async (signal) => {
       if (options.retentionMs !== undefined) await compactPeriodically(replica, options.retentionMs, signal);
     },
-    calls: () =>
-      Object.fromEntries(Array.from(callCounts, ([method, byStatus]) => [capitalized(method), byStatusName(byStatus)])),
+    calls: () => callCounts.byName(),
     refuseSharded: () => {
       if (isSharded) return;
       isSharded = true;
@@ -205,6 +171,56 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
       queueMicrotask(() => listener.endStreams(shardedError()));
     },
     close: (timeoutMs) => (closing ??= listener.close(timeoutMs).finally(stop)),
+  };
+}
+
+/**
+ * Builds the services, and applies two policies to their methods:
+ * - A `confirmed` method waits until the node knows that its copy of the users is current (confirmed-calls.ts).
+ * - A `bounded` method counts against the limit on unary calls in flight.
+ */
+function methodsOf(
+  replica: Replica,
+  watches: WatchService,
+  auth: AuthService,
+  options: FrontOptions,
+): Omit<Services, "identify"> {
+  const { range, txn, put, deleteRange, compact } = kvService(replica, options.maxTxnOps);
+  const { health, status, memberList, alarm, defragment, moveLeader } = clusterService(replica, options.cluster);
+  const { leaseKeepAlive, leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases } = leaseService(replica);
+  const { lock, campaign, observe, unlock, proclaim, leader, resign } = concurrencyService(replica, watches);
+  const { hash, hashKv } = hashService(replica);
+
+  // In a small heap, the maximum is three quarters of the calls that fit into memory.
+  const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * options.memory.calls.limit) / CALL_BYTES));
+  const shortCalls = {
+    // These may run on the rights that the node last confirmed, so they work while the cluster has no majority. Range
+    // and Txn decide that for each request.
+    range,
+    txn,
+    status,
+    memberList,
+    ...confirmed({ put, deleteRange, compact }),
+    ...confirmed({ leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases }),
+    ...confirmed({ unlock, proclaim, leader, resign }),
+    ...confirmed({ alarm, defragment, moveLeader, hash, hashKv, authStatus: auth.authStatus }),
+  };
+
+  return {
+    ...bounded(shortCalls, maxInFlight),
+    // Lock and Campaign may wait for other clients indefinitely, so they are not bounded.
+    ...confirmed({ lock, campaign }),
+
+    // The policies do not apply to streams.
+    watch: watches.watch,
+    leaseKeepAlive,
+    observe,
+    ...snapshotService(replica),
+
+    // These need no authentication.
+    ...probeService(replica, options.cluster, health),
+    health,
+    authenticate: auth.authenticate,
   };
 }
 
@@ -225,7 +241,8 @@ export function bounded<T extends Record<string, Unary<never, unknown>>>(methods
 }
 
 /**
- * Returns a function that gives the running total of the bytes that a store has overwritten or deleted.
+ * Returns a function that gives the running total of the bytes that a store has overwritten or deleted. An unread
+ * response keeps such data alive, so the port uses the total to limit slow readers (wire/slow-responses.ts).
  *
  * The store's `items` have such a counter, but a snapshot from the leader replaces that object, and with it all the
  * data. So if the function sees a new object, it adds the whole size that the store had at the previous call.
@@ -250,14 +267,39 @@ function cached<T>(source: () => string, compute: (text: string) => T): () => T 
   let text = source();
   let result = compute(text);
   return () => {
-    if (text === source()) return result;
-    return (result = compute((text = source())));
+    if (text !== source()) {
+      text = source();
+      result = compute(text);
+    }
+    return result;
   };
 }
 
-function byStatusName(byStatus: readonly number[]): Record<string, number> {
-  const entries = byStatus.flatMap((count, status) => [[STATUS_NAMES.get(status) ?? String(status), count] as const]);
-  return Object.fromEntries(entries);
+/** Counts the finished calls, for `Front.calls`. */
+class CallCounts {
+  /** For each method, a sparse array whose index is the gRPC status. */
+  readonly #byMethod = new Map<string, (number | undefined)[]>();
+
+  add(method: string, status: number): void {
+    let counts = this.#byMethod.get(method);
+    if (counts === undefined) {
+      counts = [];
+      this.#byMethod.set(method, counts);
+    }
+    counts[status] = (counts[status] ?? 0) + 1;
+  }
+
+  byName(): Record<string, Record<string, number>> {
+    const result: Record<string, Record<string, number>> = {};
+    for (const [method, counts] of this.#byMethod) {
+      const byStatus: Record<string, number> = {};
+      for (const [status, count] of counts.entries()) {
+        if (count !== undefined) byStatus[STATUS_NAMES.get(status) ?? String(status)] = count;
+      }
+      result[capitalized(method)] = byStatus;
+    }
+    return result;
+  }
 }
 
 /** Converts the name of a service's method to gRPC's, such as "LeaseGrant". */

@@ -149,18 +149,16 @@ function compareOf(compare: M.Compare): EtcdCompare {
   const field = OPERANDS[target];
   const isKnownResult = isUpTo(result, CompareResult.notEqual);
   if (field !== undefined && isKnownResult) {
-    return [key, rangeEnd, target, result, field === "lease" ? compare.lease || 0 : compare[field]];
+    // `|| 0` turns -0 into 0, as in `putStepOf`.
+    if (field === "lease") return [key, rangeEnd, target, result, compare.lease || 0];
+    return [key, rangeEnd, target, result, compare[field]];
   }
 
-  // The target or the operator (`result`) is unknown. A comparison of the key's version imitates etcd's outcome:
-  //
-  //   target    operator      holds in etcd       replacement
-  //   unknown   <, > or !=    never               version < 0
-  //   unknown   ==            always              version > -1
-  //   value     unknown       if the key exists   version > 0
-  //   other     unknown       always              version > -1
-  if (isKnownResult && result !== CompareResult.equal) {
-    return [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
-  }
-  return [key, rangeEnd, CompareTarget.version, CompareResult.greater, field === "value" ? 0 : -1];
+  // The target or the operator (`result`) is unknown. A comparison of the key's version imitates etcd's outcome.
+  const never: EtcdCompare = [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
+  const always: EtcdCompare = [key, rangeEnd, CompareTarget.version, CompareResult.greater, -1];
+  const ifKeyExists: EtcdCompare = [key, rangeEnd, CompareTarget.version, CompareResult.greater, 0];
+  if (!isKnownResult) return field === "value" ? ifKeyExists : always;
+  // For an unknown target, etcd takes the two sides to be equal.
+  return result === CompareResult.equal ? always : never;
 }

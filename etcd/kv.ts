@@ -26,6 +26,7 @@ import { atRevision, writeWithOldRanges } from "./kv-history.js";
 import { bytesOfReads, bytesOfResult, bytesOfWrites, MIN_CHANGE_BYTES } from "./kv-memory.js";
 import { deleteStepOf, ParsedTxn, putStepOf, rangeStepOf } from "./kv-requests.js";
 import { deleteResponseOf, putResponseOf, rangeResponseOf, txnResponseOf, type OldRanges } from "./kv-responses.js";
+import type { ResponseHeader } from "./messages.js";
 import type { Replica } from "./replica.js";
 import type { Call, KvService, Rights } from "./rpc.js";
 
@@ -49,8 +50,8 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
 
       // A range runs as a transaction [compares, success, failure] of one step. `readAs` checks the caller's rights.
       const read: Read = { branches: [[], [step], []], isSerializable, ranges: [[key, rangeEnd]], reserve };
-      const [revision, , results] = await readAs(replica, read, call);
-      return rangeResponseOf(replica.header(revision), results[0] as RangeResult);
+      const result = await readAs(replica, read, call);
+      return rangeResponseOf(headerOf(replica, result), firstResultOf(result) as RangeResult);
     },
 
     async put(request, call) {
@@ -60,8 +61,8 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
         await call.rights.checkLease("write", step[PutStepAt.lease], call, [step[PutStepAt.key]]);
       }
       try {
-        const [revision, , results] = await writeStep(replica, step, request.prevKv, call);
-        return putResponseOf(replica.header(revision), results[0] as PutResult);
+        const result = await writeStep(replica, step, request.prevKv, call);
+        return putResponseOf(headerOf(replica, result), firstResultOf(result) as PutResult);
       } catch (error) {
         if (step[PutStepAt.lease] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
         // If both the key and the lease are missing, etcd names the key in a transaction but the lease in a single put.
@@ -74,16 +75,16 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
     async deleteRange(request, call) {
       const step = deleteStepOf(request);
       checkWrite(call.rights, step);
-      const [revision, , results] = await writeStep(replica, step, request.prevKv, call);
-      return deleteResponseOf(replica.header(revision), results[0] as DeleteResult);
+      const result = await writeStep(replica, step, request.prevKv, call);
+      return deleteResponseOf(headerOf(replica, result), firstResultOf(result) as DeleteResult);
     },
 
     async txn(request, call) {
       const txn = new ParsedTxn(request, compacted, maxTxnOps);
-      const [result, oldRanges] = await (txn.writes.length === 0
-        ? readOnly(replica, txn, call)
-        : whenConfirmed(call, () => write(replica, txn, call)));
-      return txnResponseOf(replica.header(result[0]), txn.branches, result, oldRanges);
+      const isReadOnly = txn.writes.length === 0;
+      const outcome = isReadOnly ? readOnly(replica, txn, call) : whenConfirmed(call, () => write(replica, txn, call));
+      const [result, oldRanges] = await outcome;
+      return txnResponseOf(headerOf(replica, result), txn.branches, result, oldRanges);
     },
 
     async compact(request, { rights }) {
@@ -96,6 +97,14 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
       return { header: replica.header(revision) };
     },
   };
+}
+
+function headerOf(replica: Replica, result: EtcdTxnResult): ResponseHeader {
+  return replica.header(result[EtcdTxnResultAt.revision]);
+}
+
+function firstResultOf(result: EtcdTxnResult): unknown {
+  return result[EtcdTxnResultAt.results][0];
 }
 
 function checkWrite(rights: Rights, step: PutStep | DeleteStep): void {
@@ -166,8 +175,10 @@ async function write(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outc
 function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean, call: Call): Promise<EtcdTxnResult> {
   const submit = (): Promise<EtcdTxnResult> => replica.write([OpKind.etcdTxn, [], [step], []], call.holder);
   if (!prevKv) return submit();
-  const reserved = call.memory.reserveResponse(bytesOfWrites(replica.store, [step]));
-  const written = reserved ? reserved.then(submit) : submit();
+
+  // `reserveResponse` returns a promise only if it has to wait for room.
+  const waiting = call.memory.reserveResponse(bytesOfWrites(replica.store, [step]));
+  const written = waiting === undefined ? submit() : waiting.then(submit);
   return written.then((result) => correctReservation(call, result));
 }
 
@@ -186,26 +197,33 @@ async function checkRowCount(replica: Replica, ranges: readonly RangeStep[], cal
   const multiKeyRanges = ranges.filter(
     (step) => step[RangeStepAt.rangeEnd] !== "" && (step[RangeStepAt.flags] & RangeFlag.countOnly) === 0,
   );
-  /** Adds up the rows of these ranges, each capped by its limit. `countOf(i)` is the number of keys in range `i`. */
-  const totalRows = (countOf: (i: number) => number): number =>
-    multiKeyRanges.reduce((sum, step, i) => sum + Math.min(step[RangeStepAt.limit] || Infinity, countOf(i)), 0);
+  if (multiKeyRanges.length < 2) return;
   const maxRows = Math.max(MAX_TXN_ROWS, store.size);
 
   // First try an upper bound: no range has more keys than the store, plus one for each change in the history.
-  if (multiKeyRanges.length < 2 || totalRows(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows) {
-    return;
-  }
+  const maxKeys = store.size + store.historyBytes / MIN_CHANGE_BYTES;
+  const upperBound = multiKeyRanges.reduce((sum, step) => sum + rowsOf(step, maxKeys), 0);
+  if (upperBound <= maxRows) return;
 
   // Count the keys. A range at a compacted or future revision would make the count fail, although its branch may never
   // run. So such a range is counted at the latest revision (0).
   const { compacted, history, revision } = store.view;
-  const isInHistory = (at: number): boolean => at >= Math.max(compacted, history.oldest - 1) && at <= revision;
+  // Undoing the history's oldest revision gives the keys as they were one revision earlier.
+  const earliest = Math.max(compacted, history.oldest - 1);
+  const isInHistory = (at: number): boolean => at >= earliest && at <= revision;
   const counting = multiKeyRanges
     .map((step) => (isInHistory(step[RangeStepAt.revision]) ? step : atRevision(step, 0)))
     .map((step) => step.with(RangeStepAt.flags, RangeFlag.countOnly) as unknown as RangeStep);
-  const [, , results] = await replica.read([[], counting, []], call);
-  const rows = totalRows((i) => (results[i] as RangeResult)[RangeResultAt.count]);
+  const counted = await replica.read([[], counting, []], call);
+  const results = counted[EtcdTxnResultAt.results] as readonly RangeResult[];
+  const counts = results.map((result) => result[RangeResultAt.count]);
+  const rows = multiKeyRanges.reduce((sum, step, i) => sum + rowsOf(step, counts[i] as number), 0);
   if (rows <= maxRows) return;
   const what = `the ranges of this transaction hold ${rows} keys (limit: ${maxRows})`;
   throw new EtcdError(Status.resourceExhausted, `kvraft: ${what}; give them limits, or read them in separate calls`);
+}
+
+/** Returns the number of rows in the result of a range that has `keyCount` keys. A limit of 0 means none. */
+function rowsOf(step: RangeStep, keyCount: number): number {
+  return Math.min(step[RangeStepAt.limit] || Infinity, keyCount);
 }

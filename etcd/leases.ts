@@ -5,7 +5,7 @@
 
 import { Queue } from "../runtime/index.js";
 import { LeaseTtlResultAt, MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
-import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
+import type { ByteString, Granted, Int64, KvStore, LeaseTtlResult } from "../kvraft/internal.js";
 import { untilConfirmed } from "./confirmed-calls.js";
 import { etcdError, EtcdError, isEtcdError, Status } from "./errors.js";
 import type * as M from "./messages.js";
@@ -73,8 +73,8 @@ export function leaseService(replica: Replica): LeaseService {
     async leaseLeases(_request, call) {
       await replica.linearize();
       const { leases } = replica.store;
-      // The user "" has every right, and sees all leases. Another user sees only its own, and every lease with an owner
-      // is among `leases.objects`. The remaining leases are the TTLs of single keys.
+      // The user "" has every right, and sees all leases. Another user sees only its own, which are among
+      // `leases.objects`: that list leaves out only the TTLs of single keys that have no owner.
       const count = call.rights.user === "" ? leases.size : leases.objects.length;
       checkListFits(replica, count * LISTED_LEASE_BYTES, `${count} leases`);
       await call.memory.reserveResponse(count * LISTED_LEASE_BYTES);
@@ -99,27 +99,17 @@ function checkListFits({ runtime }: Replica, bytes: number, what: string): void 
  * be left out.
  */
 async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: Call): Promise<ByteString[] | null> {
-  const granted = replica.store.leases.get(id);
-  // Each listed key is a copy. The estimate assumes that all are as long as the first.
-  const estimate = (granted?.keyCount ?? 0) * (LISTED_KEY_BYTES + (granted?.keyFrom("")?.length ?? 0));
+  const estimate = estimateKeyListBytes(replica.store.leases.get(id));
   await memory.reserveResponse(estimate);
 
-  let bytes = 0;
   const keys: ByteString[] = [];
-  /** The key at which the next slice begins. */
-  let from = "";
-  /** Reads one slice, and calls itself after a pause if keys are left. */
-  const readSlices = async (): Promise<ByteString[] | null> => {
-    const items = replica.store.view.items.lazy();
+  let bytes = 0;
+  const listFrom = async (from: ByteString): Promise<ByteString[] | null> => {
     const lease = replica.store.leaseOf(id);
     if (lease === undefined) return null;
 
-    let visited = 0;
-    for (const key of lease.keysFrom(from)) {
-      from = key;
-      if (++visited > SLICE) break;
-      // A deleted key stays attached until it is garbage-collected.
-      if (items.get(key)?.lease !== id) continue;
+    const slice = sliceOfKeys(replica.store, lease, from);
+    for (const key of slice.keys) {
       // The key may have been attached since the check of the whole lease.
       rights.check("read", key, "");
       keys.push(key);
@@ -128,35 +118,71 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
 
     // Check the list's real size. The reservation is corrected only once the list has outgrown twice the estimate.
     checkListFits(replica, bytes, `the ${lease.keyCount} keys of lease ${id}`);
-    if (bytes > 2 * estimate && !memory.correctResponse(bytes)) throw etcdError("tooManyRequests");
+    if (bytes > 2 * estimate) {
+      const hasRoom = memory.correctResponse(bytes);
+      if (!hasRoom) throw etcdError("tooManyRequests");
+    }
 
-    if (visited <= SLICE) return keys;
+    const { nextKey } = slice;
+    if (nextKey === undefined) return keys;
     await replica.pause(holder);
-    return replica.whenReadable(readSlices);
+    return replica.whenReadable(() => listFrom(nextKey));
   };
-  return replica.whenReadable(readSlices);
+  return replica.whenReadable(() => listFrom(""));
+}
+
+/** Each listed key is a copy. The estimate assumes that all are as long as the first. */
+function estimateKeyListBytes(lease: Granted | undefined): number {
+  if (lease === undefined) return 0;
+  const firstKey = lease.keyFrom("") ?? "";
+  return lease.keyCount * (LISTED_KEY_BYTES + firstKey.length);
+}
+
+/** Returns one slice of a lease's keys, and the key at which the next slice begins, if any are left. */
+function sliceOfKeys(store: KvStore, lease: Granted, from: ByteString): { keys: ByteString[]; nextKey?: ByteString } {
+  // A lookup in the lazy view does not copy the item's value.
+  const items = store.view.items.lazy();
+  const keys: ByteString[] = [];
+  let visited = 0;
+  for (const key of lease.keysFrom(from)) {
+    if (visited === SLICE) return { keys, nextKey: key };
+    visited++;
+    // A deleted key stays attached until it is garbage-collected.
+    if (items.get(key)?.lease === lease.id) keys.push(key);
+  }
+  return { keys };
+}
+
+async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<{ id: Int64 }[]> {
+  const { store } = replica;
+  // Either iterator covers the leases that exist now, whatever changes between the slices.
+  const candidates = user === "" ? store.leases.each() : store.leases.objects.slice().values();
+  let next = candidates.next();
+
+  const leases: { id: Int64 }[] = [];
+  const listSlice = (): void => {
+    for (let visited = 0; visited < SLICE && next.done !== true; visited++) {
+      const lease = next.value;
+      if (isVisibleTo(user, lease) && !hasEndedWithKey(store, lease)) leases.push({ id: lease.id });
+      next = candidates.next();
+    }
+  };
+
+  for (let slice = 0; next.done !== true; slice++) {
+    if (slice > 0) await replica.pause(holder);
+    await replica.whenReadable(listSlice);
+  }
+  return leases;
 }
 
 /** A user sees only the leases that it has granted, because the id of a lease without keys is enough to revoke it. */
-async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<M.LeaseRequest[]> {
-  const leases: M.LeaseRequest[] = [];
-  const table = replica.store.leases;
-  // Both iterators cover the leases that exist now. `each` gives all leases, and `objects` include all with an owner.
-  const all = user === "" ? table.each() : table.objects.slice().values();
-  let next = all.next();
-  for (let at = 0; next.done !== true; at += SLICE) {
-    if (at > 0) await replica.pause(holder);
-    await replica.whenReadable(() => {
-      for (let left = SLICE; left > 0 && next.done !== true; left--, next = all.next()) {
-        const { id, isOwn: isDedicated, owner } = next.value;
-        // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is
-        // garbage-collected.
-        const isVisible = user === "" || owner === user;
-        if (isVisible && (!isDedicated || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
-      }
-    });
-  }
-  return leases;
+function isVisibleTo(user: string, { owner }: Granted): boolean {
+  return user === "" || owner === user;
+}
+
+/** The lease behind a key's own TTL (`isOwn`) ends with that key, but stays in the table until garbage collection. */
+function hasEndedWithKey(store: KvStore, lease: Granted): boolean {
+  return lease.isOwn && store.leaseOf(lease.id) === undefined;
 }
 
 /** Renews leases concurrently, and answers in the order of the requests. */
@@ -187,9 +213,19 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
       this.#flush();
     };
     this.#renew(id).then(settle, settle);
-    const hasRoom = this.#call.memory.changeBacklog(KEEP_ALIVE_BYTES);
-    if (this.#resumeAt !== undefined || (hasRoom && this.#slots.length < MAX_KEEP_ALIVES_IN_FLIGHT)) return;
-    this.#resumeAt = hasRoom ? MAX_KEEP_ALIVES_IN_FLIGHT / 2 : 0;
+
+    const hasMemory = this.#call.memory.changeBacklog(KEEP_ALIVE_BYTES);
+    if (!hasMemory) {
+      this.#pauseUntil(0);
+    } else if (this.#slots.length >= MAX_KEEP_ALIVES_IN_FLIGHT) {
+      this.#pauseUntil(MAX_KEEP_ALIVES_IN_FLIGHT / 2);
+    }
+  }
+
+  /** Stops reading until at most this many requests are unanswered. Does nothing if the stream is paused already. */
+  #pauseUntil(unanswered: number): void {
+    if (this.#resumeAt !== undefined) return;
+    this.#resumeAt = unanswered;
     this.#out.pause();
   }
 
@@ -213,7 +249,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     const waiting = untilConfirmed(this.#call);
     if (waiting !== undefined) await waiting;
     // Checking a lease's keys would wait until this replica has applied its backlog of entries. So the lease's owner
-    // skips that check: its right to write each key was checked when the key was attached.
+    // skips that check: its right to write each key was checked when the key was attached. It only has to be still
+    // allowed to hold a lease (`checkGrant`).
     if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) {
       rights.checkGrant();
     } else {
@@ -223,11 +260,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     // The header is taken first, so that it never names a revision at which the lease had already ended. An empty store
     // is at revision 0, which etcd never shows.
     const header = replica.header(replica.store.revision || 1);
-    return {
-      header,
-      id,
-      ttl: secondsOf(await replica.query<number>([QueryKind.renewLease, id || 0], /* isUrgent */ true)),
-    };
+    const ttlMs = await replica.query<number>([QueryKind.renewLease, id || 0], /* isUrgent */ true);
+    return { header, id, ttl: secondsOf(ttlMs) };
   }
 
   #flush(): void {
@@ -245,7 +279,7 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     if (this.#isOver) return;
     if (this.#hasAllRequests && this.#slots.length === 0) {
       this.#end();
-    } else if (this.#slots.length <= (this.#resumeAt ?? -1)) {
+    } else if (this.#resumeAt !== undefined && this.#slots.length <= this.#resumeAt) {
       this.#resumeAt = undefined;
       this.#out.resume();
     }

@@ -1,41 +1,30 @@
 // The node's replica of the store, as the etcd services use it.
 //
-// Writes go through the node's own client, so they work on any node and survive a change of leader. Reads come from the
-// local replica. A linearizable read first asks the leader for its applied index and waits until this replica has
-// reached it (ReadIndex on a follower, dissertation §6.4); all reads of one round trip share that query. The leader may
-// answer a write before this replica has applied it. The write then waits briefly for the replica, so that later
-// serializable reads, which do not ask the leader, see it. If the replica lags further, those reads wait instead, for
-// the highest revision that this node has answered.
+// - A write goes through the node's own client, so it works on any node and survives a change of leader.
+// - A linearizable read asks the leader for its applied index, waits until this replica has reached it, and then reads
+//   locally (ReadIndex on a follower, dissertation §6.4). All reads of one round trip share that query.
+// - A serializable read does not ask the leader. It waits only for the writes that this node has answered.
+//
+// The leader may answer a write before this replica has applied it. The write then waits briefly for the replica, so
+// that the serializable reads after it rarely have to wait.
 
-import {
-  Internal,
-  FairSlicer,
-  KvraftError,
-  poll,
-  Shares,
-  TimeoutError,
-  turnsOf,
-  type Runtime,
-  type TimerHandle,
-} from "../runtime/index.js";
+import { Internal, KvraftError, poll, Shares, TimeoutError, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
   branchesOf,
+  EtcdTxnResultAt,
   isFailed,
   isRefusal,
   MAX_TXN_WORK,
   OpKind,
   QueryKind,
-  RangeStepAt,
-  readTxn,
   Refused,
-  SLICE_WORK,
-  StepKind,
 } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
-import { endEarly, supports } from "../service/internal.js";
+import { endEarly, supports, type Call as ClientCall } from "../service/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
+import { SlicedReads, type Reader } from "./sliced-reads.js";
 
 export interface ReplicaOptions {
   readonly server: KVServer;
@@ -54,15 +43,13 @@ const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as
  * example, a write that is queued behind others takes over 7 s.
  */
 const SLOW_WRITE_TIMEOUT_MS = 30_000;
-/** A write that has succeeded waits at least this long for this replica to apply it. */
+/** A write beyond `REQUEST_TIMEOUT_MS` is extended by this much at a time. */
+const EXTENSION_MS = 250;
+/** The timeout of a successful write's wait for this replica to apply it. The write is answered either way. */
 const APPLY_WAIT_MS = 250;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
-/**
- * Maximum large reads in progress. A large read takes several time slices, between which the event loop runs. Each may
- * hold the keys that it sorts, and a copy of the history.
- */
-const MAX_LARGE_READS = 4;
+const WARM_UP_RETRY_MS = 250;
 
 /** A read that waits for this replica. */
 interface Waiter {
@@ -76,22 +63,6 @@ interface Waiter {
 interface WriteStart {
   readonly atMs: number;
   readonly lastApplied: number;
-}
-
-/** The call for which a read runs. `holder` is its user, or else its address, for fair queuing. */
-interface Reader {
-  readonly holder: string;
-  readonly signal: AbortSignal;
-}
-
-/** A read as a generator. Each step runs one time slice, and the last step returns the result. */
-type ReadSlices = ReturnType<typeof readTxn>;
-type StartedReadOrPromise = StartedRead | Promise<StartedRead>;
-
-/** A read whose first slice has run. `slices` runs the others, and `next` is the outcome of the first. */
-interface StartedRead {
-  readonly slices: ReadSlices;
-  readonly next: ReturnType<ReadSlices["next"]>;
 }
 
 export class Replica {
@@ -113,14 +84,7 @@ export class Replica {
   #nextBarrier: Promise<void> | undefined;
   #waiters: Waiter[] = [];
   #timer: TimerHandle | undefined;
-  /**
-   * The large reads that wait for their next slice. They take turns, so that together they block the thread for one
-   * slice.
-   */
-  readonly #resumeSlicer: FairSlicer;
-  /** Bounds the work of the reads that start in one turn of the event loop, and queues further reads. */
-  readonly #startSlicer: FairSlicer;
-  readonly #largeReads = new Shares(MAX_LARGE_READS);
+  readonly #reads: SlicedReads;
   /** Bounds the estimated work of the costly transactions in flight, and shares it among users. */
   readonly #writeWork = new Shares(MAX_TXN_WORK);
   #isClosed = false;
@@ -130,8 +94,7 @@ export class Replica {
     this.server = options.server;
     this.store = options.server.store;
     this.runtime = options.runtime;
-    this.#resumeSlicer = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
-    this.#startSlicer = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
+    this.#reads = new SlicedReads(this);
     this.server[Internal.onApplied] = () => {
       this.onApplied?.();
       this.#wake();
@@ -165,8 +128,13 @@ export class Replica {
     if (isFailed(result)) throw errorOfFailure(result.failure);
     // The store has become sharded between the leader's check of the command and its log entry.
     if (isRefusal(result, Refused.sharded)) throw shardedError();
-    const revision = typeof result === "number" ? result : (result as EtcdTxnResult)[0];
-    if (this.store.revision < revision) await this.#untilRevision(revision, APPLY_WAIT_MS)?.catch(() => {});
+
+    const revision = typeof result === "number" ? result : (result as EtcdTxnResult)[EtcdTxnResultAt.revision];
+    if (this.store.revision < revision) {
+      // The write has succeeded, even if this wait fails.
+      const applied = this.#untilRevision(revision, APPLY_WAIT_MS);
+      await applied?.catch(() => {});
+    }
     this.#knowsAnsweredRevision = true;
     this.#answeredRevision = Math.max(this.#answeredRevision, revision);
     return result as T;
@@ -181,34 +149,37 @@ export class Replica {
     const leftMs = Math.floor(REQUEST_TIMEOUT_MS - elapsedMs);
     if (leftMs > 0) return leftMs;
     const isCommitting = this.leader !== null && this.server.lastApplied > lastApplied;
-    return isCommitting && elapsedMs < SLOW_WRITE_TIMEOUT_MS ? SWEEP_MS : 0;
+    return isCommitting && elapsedMs < SLOW_WRITE_TIMEOUT_MS ? EXTENSION_MS : 0;
   }
 
   /** Submits a command with a timer of its own, because the client's fixed timeout could not be extended. */
   #submit(op: EtcdOp, start: WriteStart): ReturnType<StoreClient["submit"]> {
-    const { clock } = this.runtime;
     return this.#options.client.submit(op, {
       name: CALL_OPTIONS.name,
-      // The client hands over its pending call, which the timer fails once no time is left.
-      onBegin: (call) => {
-        const check = (): void => {
-          const leftMs = this.#timeLeftMs(start);
-          if (leftMs > 0) {
-            timer = clock.setTimeout(check, leftMs);
-          } else {
-            endEarly(call, (maybeApplied) => new TimeoutError("the etcd call timed out", maybeApplied));
-          }
-        };
-        let timer = clock.setTimeout(check, this.#timeLeftMs(start));
-
-        // The client calls `release` when the call has finished. Make that stop the timer too.
-        const { release } = call;
-        call.release = () => {
-          clock.clearTimeout(timer);
-          release?.();
-        };
-      },
+      onBegin: (call) => this.#enforceTimeout(call, start),
     });
+  }
+
+  /** Fails the client's pending call once the write has no time left. */
+  #enforceTimeout(call: ClientCall, start: WriteStart): void {
+    const { clock } = this.runtime;
+    let timer: TimerHandle;
+    const check = (): void => {
+      const leftMs = this.#timeLeftMs(start);
+      if (leftMs > 0) {
+        timer = clock.setTimeout(check, leftMs);
+      } else {
+        endEarly(call, (maybeApplied) => new TimeoutError("the etcd call timed out", maybeApplied));
+      }
+    };
+    timer = clock.setTimeout(check, this.#timeLeftMs(start));
+
+    // `release` is the call's hook for cleanup, which the client runs when the call has finished.
+    const earlierCleanup = call.release;
+    call.release = () => {
+      clock.clearTimeout(timer);
+      earlierCleanup?.();
+    };
   }
 
   /**
@@ -236,23 +207,24 @@ export class Replica {
    * @throws EtcdError
    */
   linearize(): Promise<void> {
-    return (this.#nextBarrier ??= new Promise<void>((resolve) => {
+    this.#nextBarrier ??= new Promise<void>((resolve) => {
       const { atTurnEnd = queueMicrotask } = this.runtime;
       atTurnEnd(() => {
         this.#nextBarrier = undefined;
         resolve(this.#passBarrier());
       });
-    }));
+    });
+    return this.#nextBarrier;
   }
 
   async #passBarrier(): Promise<void> {
     // The store must be initialized first. In a cluster whose version is too old for etcd's API (version 1), that write
     // fails with an error that gives the reason, whereas the leader may not even know the ReadIndex query.
     if (!this.#isInitialized) await this.#initializeStore();
-    await this.#reachLeader();
+    await this.#untilReadIndexApplied();
   }
 
-  async #reachLeader(): Promise<void> {
+  async #untilReadIndexApplied(): Promise<void> {
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
     this.#knowsAnsweredRevision = true;
@@ -263,19 +235,20 @@ export class Replica {
    * and would fail during an outage.
    */
   async warmUp(signal: AbortSignal): Promise<void> {
-    // Polling stops at the first true: either the barrier has been passed, or an error other than a timeout occurred.
-    const attempt = async (): Promise<boolean> => {
-      if (this.#knowsAnsweredRevision || this.leader === null || !this.#isInitialized) {
-        return this.#knowsAnsweredRevision;
-      }
-      await this.#reachLeader();
-      return true;
-    };
-    const shouldGiveUp = (error: unknown): boolean => {
+    const isHopeless = (error: unknown): boolean => {
       if (!(error instanceof EtcdError)) throw error;
       return !isEtcdError(error, "timeout");
     };
-    await poll(this.runtime.clock, { intervalMs: SWEEP_MS, signal }, () => attempt().catch(shouldGiveUp));
+    const shouldStop = (): Promise<boolean> => this.#tryFirstBarrier().catch(isHopeless);
+    await poll(this.runtime.clock, { intervalMs: WARM_UP_RETRY_MS, signal }, shouldStop);
+  }
+
+  /** Returns false if it is too early, because there is no leader or the store has not been initialized. */
+  async #tryFirstBarrier(): Promise<boolean> {
+    if (this.#knowsAnsweredRevision) return true;
+    if (this.leader === null || !this.#isInitialized) return false;
+    await this.#untilReadIndexApplied();
+    return true;
   }
 
   /**
@@ -294,69 +267,21 @@ export class Replica {
    * returns the result. The wait has the timeout of a request. @throws EtcdError
    */
   whenReadable<T>(read: () => T | Promise<T>): T | Promise<T> {
-    // The server calls `timed` if it has to wait. `#until` always waits for a readable store, so it needs no condition.
-    return this.server.whenReadable<T>(read, { timed: () => this.#until(() => true) });
+    // If the server has to wait, it calls `timed` for a wait that has a timeout.
+    return this.server.whenReadable<T>(read, { timed: () => this.#untilReadable() });
   }
 
   /**
    * Runs a read-only transaction at one revision of this replica, in slices if it is large. With `ignoresCompaction` it
    * reads whatever the history still has. @throws EtcdError
    */
-  async read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
-    const holder = call?.holder ?? "";
-    const start = (): StartedReadOrPromise => this.#startRead(txn, holder, ignoresCompaction);
-    let hasSlot = false;
-    try {
-      for (;;) {
-        let read: StartedReadOrPromise | undefined = this.whenReadable<StartedRead>(start);
-        if (read instanceof Promise) read = await read;
-
-        // A read that its first slice has not finished is large. It takes a slot, unless it already has one.
-        if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryTake(holder, 1))) {
-          // No slot is free. The read starts over later, so that it holds no memory while it waits.
-          read = undefined;
-          await this.#largeReads.take(holder, 1);
-          hasSlot = true;
-          continue;
-        }
-
-        // Run the remaining slices.
-        for (let { next } = read; ; next = read.slices.next()) {
-          if (next.done === true) {
-            if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
-            return next.value;
-          }
-          await this.pause(holder);
-          call?.signal.throwIfAborted();
-        }
-      }
-    } finally {
-      if (hasSlot) this.#largeReads.change(holder, -1);
-    }
-  }
-
-  /**
-   * Runs the first slice of a read. All reads that wait for one read barrier resume together. Once they have used up
-   * this turn's work (`#startSlicer`), the rest start in a later turn of the event loop.
-   */
-  #startRead(txn: Branches, holder: string, ignoresCompaction: boolean): StartedReadOrPromise {
-    const runFirstSlice = (): StartedRead => {
-      const view = ignoresCompaction ? { ...this.store.view, compacted: -1 } : this.store.view;
-      const slices = readTxn(view, txn, isPointRead(txn) ? undefined : this.#startSlicer);
-      return { slices, next: slices.next() };
-    };
-    if (!this.#startSlicer.isSpent || isPointRead(txn)) return runFirstSlice();
-
-    // Defer the read. If the store is not readable when its turn comes, the read waits for that and starts over.
-    const startOver = (): StartedReadOrPromise =>
-      this.whenReadable<StartedRead>(() => this.#startRead(txn, holder, ignoresCompaction));
-    const resume = (): StartedReadOrPromise => (this.server.isReadable ? runFirstSlice() : startOver());
-    return new Promise((resolve) => this.#startSlicer.deferFor(holder, () => resolve(resume())));
+  read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
+    return this.#reads.run(txn, call, ignoresCompaction);
   }
 
   /** Yields to the event loop. One caller continues per turn, however many are waiting, and users take turns. */
   pause(holder = ""): Promise<void> {
-    return this.#resumeSlicer.pauseFor(holder);
+    return this.#reads.pause(holder);
   }
 
   /** Fails the waiting reads. The caller closes the client. */
@@ -377,9 +302,14 @@ export class Replica {
    * reply only claimed revision 1, the first real change would get the same revision.
    */
   #initializeStore(): Promise<unknown> {
-    return (this.#initialWrite ??= this.write([OpKind.etcdTxn, [], [], []])
+    this.#initialWrite ??= this.write([OpKind.etcdTxn, [], [], []])
       .then(() => this.#until(() => this.#isInitialized))
-      .finally(() => (this.#initialWrite = undefined)));
+      .finally(() => (this.#initialWrite = undefined));
+    return this.#initialWrite;
+  }
+
+  #untilReadable(): Promise<void> | undefined {
+    return this.#until(() => true);
   }
 
   #untilRevision(revision: number, timeoutMs?: number): Promise<void> | undefined {
@@ -419,12 +349,6 @@ export class Replica {
     });
     this.#timer = this.#waiters.length === 0 ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
   };
-}
-
-/** Whether a transaction only gets one key at the latest revision, which takes constant time. */
-function isPointRead([compares, success]: Branches): boolean {
-  const step = compares.length === 0 && success.length === 1 ? success[0] : undefined;
-  return step?.[0] === StepKind.range && step[RangeStepAt.rangeEnd] === "" && step[RangeStepAt.revision] === 0;
 }
 
 function rethrowAsEtcd(error: unknown): never {

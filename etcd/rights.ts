@@ -45,10 +45,12 @@ function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[]
  * incremented. If there is none, the result has a character above every byte.
  */
 export function endOf(start: ByteString): ByteString {
+  // The empty prefix has the end "", which means "no end".
+  if (start === "") return "";
   // Drop the trailing 0xff bytes, unless there is nothing else.
   const stem = start.replace(/\xff+$/, "") || start;
-  // The empty prefix has the end "", which means "no end".
-  return stem && stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1);
+  const lastByte = stem.charCodeAt(stem.length - 1);
+  return stem.slice(0, -1) + String.fromCharCode(lastByte + 1);
 }
 
 function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | undefined {
@@ -149,15 +151,19 @@ export class CallerRights implements Rights {
   }
 
   async #checkLeaseAfterBarrier(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> {
-    const check = (): Promise<void> | void => {
+    await this.#replica.linearize();
+    await this.#checkLeaseWhenReadable(right, id, attaching, call);
+  }
+
+  /** The store is empty while a snapshot is restored, and a lease without keys would be open to any caller. */
+  #checkLeaseWhenReadable(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> | void {
+    return this.#replica.whenReadable<void>(() => {
       if (this.#needsUsers(id, attaching) && this.#confirmation?.isConfirmed() === false) {
-        return this.#confirmation.wait(call.signal).then(() => this.#replica.whenReadable<void>(check));
+        const waiting = this.#confirmation.wait(call.signal);
+        return waiting.then(() => this.#checkLeaseWhenReadable(right, id, attaching, call));
       }
       return this.#checkLeaseNow(right, id, attaching);
-    };
-    await this.#replica.linearize();
-    // The store is empty while a snapshot is restored, and a lease without keys would be open to any caller.
-    await this.#replica.whenReadable<void>(check);
+    });
   }
 
   #checkLeaseNow(right: Right, id: Int64, attaching: readonly ByteString[]): void {
@@ -167,13 +173,16 @@ export class CallerRights implements Rights {
     if (!this.#hasAllKeys(right)) {
       // Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes.
       const prefixes = this.#prefixes(right);
-      for (let key = lease.keyFrom(""); key !== undefined;) {
-        const prefix = prefixAround(prefixes, key) ?? this.#deny(`${right} ${shown(key)}, a key of lease ${id}`);
+      let key = lease.keyFrom("");
+      while (key !== undefined) {
+        const prefix = prefixAround(prefixes, key);
+        if (prefix === undefined) this.#deny(`${right} ${shown(key)}, a key of lease ${id}`);
         key = lease.keyFrom(prefix.end);
       }
     }
-    const key = this.#keyDeniedTo(lease.owner, attaching);
-    if (key !== undefined) this.#deny(`attach ${shown(key)} to lease ${id}, whose owner may not write that key`);
+
+    const denied = this.#keyDeniedTo(lease.owner, attaching);
+    if (denied !== undefined) this.#deny(`attach ${shown(denied)} to lease ${id}, whose owner may not write that key`);
   }
 
   /**
@@ -227,9 +236,12 @@ export class CallerRights implements Rights {
   get #record(): AuthUser | undefined {
     const users = this.#host.users as AuthUsers;
     const { names } = this.#identity;
-    // If a certificate has decided the user, it must still name the same user. A string is the reason for a refusal.
-    const client = names && clientOf(users, names);
-    if (typeof client === "string" || (client !== undefined && client.name !== this.user)) return undefined;
+    // If a certificate has decided the user, it must still name the same user.
+    if (names !== undefined) {
+      const client = clientOf(users, names);
+      const isRefused = typeof client === "string";
+      if (isRefused || client.name !== this.user) return undefined;
+    }
 
     const record = users.find(this.user);
     return record !== undefined && this.#hasSecretOf(record) ? record : undefined;
@@ -238,9 +250,11 @@ export class CallerRights implements Rights {
   /** Whether the secret with which the caller has logged in is still valid in the user's present record. */
   #hasSecretOf(record: AuthUser): boolean {
     // A verifier is the public key of a user's secret. A signed token has its own, and any other login goes by the one
-    // that the user had at the start of the call. Null means that the user had no secret, which must still be so.
+    // that the user had at the start of the call.
     const loginVerifier = this.#identity.verifier ?? this.#identity.user?.verifier ?? null;
-    if (loginVerifier === null || loginVerifier === record.verifier) return loginVerifier === record.verifier;
+    if (loginVerifier === record.verifier) return true;
+    // The user had no secret then, and has one now.
+    if (loginVerifier === null) return false;
 
     // After a change of the secret, the previous one may stay valid for a while.
     return verifiersOf(record, timeOfDay(this.#replica.runtime)).some(
