@@ -86,7 +86,7 @@ async function readContents(trees: Trees, budget: HistoryBudget | null): Promise
 
   const index = new KeyIndex(compacted, budget);
   // Add the leases' memory first, so that the history leaves room for them.
-  index.state.count(/* sign */ 1, /* item */ null, leases.size * Surcharge.lease);
+  index.liveMemory.countHeap(/* sign */ 1, leases.size * Surcharge.lease);
   await visit(Bucket.key, (row) => index.add(row));
   return { compacted, index, leases, auth };
 }
@@ -115,7 +115,7 @@ export class EtcdDatabase {
       const trees = new Trees(file, (fraction) => onProgress("reading", fraction));
       return new EtcdDatabase(file, sha256, await readContents(trees, history));
     } finally {
-      // A change explains any damage that was found, so its error takes precedence.
+      // If the file was modified during the read, that explains any damage, so this error takes precedence.
       await file.checkUnchanged();
     }
   }
@@ -138,11 +138,11 @@ export class EtcdDatabase {
       // The key's lease is not in the file. Detach the key, and subtract the memory that was counted for the
       // attachment.
       this.keysWithLostLease++;
-      index.state.count(-1, null, Surcharge.leasedKey);
+      index.liveMemory.countHeap(/* sign */ -1, Surcharge.leasedKey);
       item.lease = 0;
     }
 
-    // `index.state` counts every item as an object. A node packs short items, so its memory is computed separately.
+    // The index counts every item as an object, whereas a node packs short items and so needs less.
     this.state = memoryInNode(this.#items, leases.size);
   }
 
@@ -169,8 +169,9 @@ export class EtcdDatabase {
     return { keys: this.#items.length, leases: this.#leases.size };
   }
 
+  /** The memory that the kept history takes in a node. */
   get history(): Memory {
-    return this.#index.history;
+    return this.#index.historyMemory;
   }
 
   /**
@@ -191,31 +192,17 @@ export class EtcdDatabase {
    * @throws EtcdFileError
    */
   async *chunks(rebase: Rebase | null, onProgress: OnProgress): AsyncGenerator<Uint8Array> {
-    const { revision, deletedVersion, oldest, state, history } = this.#index;
     const { clockMs, rows } = leaseRowsOf([...this.#leases.values()]);
-    // The fields of the header:
-    //
-    //                                       as in the file   rebased
-    //   format                              FORMAT           FORMAT
-    //   revision                            etcd's           the floor
-    //   highest version of a deleted key    the index's      the floor
-    //   number of revisions in the history  those kept       0
-    //   lease clock                         clockMs          clockMs
-    //   lease term                          0                0
-    //   floor                               0                the floor
-    //   compaction mark                     etcd's           left out
-    const header: SnapshotHeader =
-      rebase === null
-        ? [FORMAT, revision, deletedVersion, revision + 1 - oldest, clockMs, 0, 0, this.compacted]
-        : [FORMAT, rebase.floor, rebase.floor, 0, clockMs, 0, rebase.floor];
+    const header = this.#headerOf(rebase, clockMs);
+    const total = this.#index.liveMemory.bytes + (rebase === null ? this.history.bytes : 0);
 
-    const total = state.bytes + (rebase === null ? history.bytes : 0);
     let done = 0;
     let batch = { items: [] as Item[], undoRecords: [] as Past[], bytes: 0 };
     const flush = (): Uint8Array[] => {
       // `encodeChunks` always begins with a chunk for the header, which the snapshot must have only once.
       const [, ...withoutHeader] = copied(encodeChunks(header, [], batch.items, batch.undoRecords));
-      onProgress((done += batch.bytes) / Math.max(1, total));
+      done += batch.bytes;
+      onProgress(done / Math.max(1, total));
       batch = { items: [], undoRecords: [], bytes: 0 };
       return withoutHeader;
     };
@@ -226,14 +213,18 @@ export class EtcdDatabase {
       for (const indexed of this.#items) {
         if (rebase?.dropped.has(fromByteString(indexed.key))) continue;
         batch.items.push(itemOf(indexed, await this.#valueOf(indexed), rebase?.floor));
-        if ((batch.bytes += indexed.cost) >= BATCH_BYTES) yield* flush();
+        batch.bytes += indexed.memoryBytes;
+        if (batch.bytes >= BATCH_BYTES) yield* flush();
       }
 
       // The undo log comes last. A rebased store has none.
-      for (const { revision: changedAt, key, before } of rebase === null ? this.#index.changes : []) {
-        const past = pastOf(changedAt, key, before && itemOf(before, await this.#valueOf(before)));
+      const changes = rebase === null ? this.#index.changes : [];
+      for (const { revision, key, before } of changes) {
+        const item = before === null ? null : itemOf(before, await this.#valueOf(before));
+        const past = pastOf(revision, key, item);
         batch.undoRecords.push(past);
-        if ((batch.bytes += past.bytes) >= BATCH_BYTES) yield* flush();
+        batch.bytes += past.bytes;
+        if (batch.bytes >= BATCH_BYTES) yield* flush();
       }
       yield* flush();
     } finally {
@@ -241,8 +232,27 @@ export class EtcdDatabase {
     }
   }
 
-  async #valueOf({ position, length }: IndexedItem): Promise<Value> {
-    return keyValueOf({ value: await this.file.read(position, length), position }).value;
+  #headerOf(rebase: Rebase | null, leaseClockMs: number): SnapshotHeader {
+    const leaseTerm = 0;
+    if (rebase !== null) {
+      const { floor } = rebase;
+      return [
+        FORMAT,
+        /* revision */ floor,
+        /* deletedVersion */ floor,
+        /* historyRevisions */ 0,
+        leaseClockMs,
+        leaseTerm,
+        floor,
+      ];
+    }
+    const { revision, deletedVersion, oldest } = this.#index;
+    const historyRevisions = revision + 1 - oldest;
+    return [FORMAT, revision, deletedVersion, historyRevisions, leaseClockMs, leaseTerm, /* floor */ 0, this.compacted];
+  }
+
+  async #valueOf({ position, rowBytes }: IndexedItem): Promise<Value> {
+    return keyValueOf({ value: await this.file.read(position, rowBytes), position }).value;
   }
 }
 
@@ -254,11 +264,9 @@ const copied = (chunks: Iterable<Uint8Array>): Uint8Array[] => Array.from(chunks
  * `version - base`. A rebase sets `version` to `floor`, and moves `base` along, so that etcd's clients see no change.
  * For example, version 7 with base 4 becomes version 100 with base 97 at floor 100.
  */
-function itemOf(
-  { key, bytes, version, base, created, modified, lease }: IndexedItem,
-  value: Value,
-  floor = version,
-): Item {
+function itemOf(indexed: IndexedItem, value: Value, floor?: number): Item {
+  const { key, bytes, version, base, created, modified, lease } = indexed;
+  if (floor === undefined) return { key, value, bytes, version, base, created, modified, lease };
   return { key, value, bytes, version: floor, base: floor - (version - base), created, modified, lease };
 }
 

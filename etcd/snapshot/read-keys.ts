@@ -33,13 +33,14 @@ export interface Memory {
   readonly heapBytes: number;
 }
 
-/** An item whose value is still in the file, in the row of `length` bytes at `position`. */
+/** An item whose value is still in the file. As in any `Item`, `bytes` is the size of that value. */
 export interface IndexedItem extends Omit<Item, "value" | "lease"> {
   lease: Item["lease"];
+  /** The offset and the size of the item's row in the file. */
   readonly position: number;
-  readonly length: number;
+  readonly rowBytes: number;
   /** The memory of the item without its lease, and how much of that takes no room on the heap. */
-  readonly cost: number;
+  readonly memoryBytes: number;
   readonly offHeapBytes: number;
 }
 
@@ -64,35 +65,47 @@ class Tally implements Memory {
   bytes = 0;
   heapBytes = 0;
 
-  /** Counts an item, if there is one, and `moreBytes` on the heap. */
-  count(sign: 1 | -1, item: IndexedItem | null, moreBytes: number): void {
-    const bytes = (item?.cost ?? 0) + moreBytes;
+  countHeap(sign: 1 | -1, bytes: number): void {
     this.bytes += sign * bytes;
-    this.heapBytes += sign * (bytes - (item?.offHeapBytes ?? 0));
+    this.heapBytes += sign * bytes;
   }
 
   countItem(sign: 1 | -1, item: IndexedItem): void {
-    this.count(sign, item, item.lease === 0 ? 0 : Surcharge.leasedKey);
+    this.#countWithoutLease(sign, item);
+    if (item.lease !== 0) this.countHeap(sign, Surcharge.leasedKey);
   }
 
   countChange(sign: 1 | -1, { key, before }: Change): void {
-    // As in `pastOf`: an item's cost includes its key, and a record without an item pays two bytes for each character.
-    this.count(sign, before, UNDO_RECORD_BYTES + (before === null ? 2 * key.length : 0));
+    this.countHeap(sign, UNDO_RECORD_BYTES);
+    // As in `pastOf`: an item includes its key, and a record without an item pays two bytes for each character.
+    if (before === null) {
+      this.countHeap(sign, 2 * key.length);
+    } else {
+      this.#countWithoutLease(sign, before);
+    }
+  }
+
+  #countWithoutLease(sign: 1 | -1, { memoryBytes, offHeapBytes }: IndexedItem): void {
+    this.bytes += sign * memoryBytes;
+    this.heapBytes += sign * (memoryBytes - offHeapBytes);
   }
 }
+
+/** With this cluster version, `bytesOf` and `heapBytesOf` measure a short item as a record in a packed page. */
+const AS_PACKED = SINCE.packedPages;
 
 /** Returns the memory of keys and leases in a node, which packs the short items into pages. */
 export function memoryInNode(items: readonly IndexedItem[], leaseCount: number): Memory {
   const tally = new Tally();
-  tally.count(1, null, leaseCount * Surcharge.lease);
+  tally.countHeap(1, leaseCount * Surcharge.lease);
   for (const item of items) {
     const { key, bytes, lease } = item;
     if (isShort(key, bytes)) {
       // The item will be a packed record in a page. Its memory depends on the value's size (`bytes`) and not on whether
       // the value is text, so an empty value can stand in for the real one.
       const record = { key, value: "", bytes, lease };
-      tally.bytes += bytesOf(record, SINCE.packedPages);
-      tally.heapBytes += heapBytesOf(record, SINCE.packedPages);
+      tally.bytes += bytesOf(record, AS_PACKED);
+      tally.heapBytes += heapBytesOf(record, AS_PACKED);
     } else {
       tally.countItem(1, item);
     }
@@ -106,8 +119,8 @@ export class KeyIndex {
    * The memory of the live keys. A node packs short items into pages, but this index holds each as an object. They are
    * counted as objects, so that the history leaves room for the index.
    */
-  readonly state = new Tally();
-  readonly history = new Tally();
+  readonly liveMemory = new Tally();
+  readonly historyMemory = new Tally();
   revision: number;
   /** The highest version of a deleted key, and of any key. */
   deletedVersion = 0;
@@ -117,7 +130,9 @@ export class KeyIndex {
   /** The keys that the current revision has changed. */
   #changedKeys = new KeySet();
   readonly #compactionMark: number;
-  /** The first revision whose changes are all in the undo log. */
+  /**
+   * The first revision whose changes are all in the undo log. It begins at the mark, and rises as records are dropped.
+   */
   #firstKept: number;
 
   /** `compacted` is etcd's compaction mark, or -1. Without a budget, no history is kept. */
@@ -126,102 +141,126 @@ export class KeyIndex {
     this.#compactionMark = Math.max(0, compacted);
     this.#firstKept = this.#compactionMark;
     this.budget = budget;
-    // The sentinel precedes the changes at the mark. While it is in the history, those are complete (see format.ts).
+    // The changes at the mark are kept for a later export to etcd's format, behind a sentinel record. The history drops
+    // its oldest records first, so as long as it has the sentinel, it has all those changes.
     if (compacted > 0) this.#appendToUndoLog({ revision: compacted, key: MARK_SENTINEL, before: null });
   }
 
-  /** The first revision that can be undone. The file lacks the keys as they were before the mark. */
+  /**
+   * The first revision that can be undone. The mark is kept but cannot be undone, as the file lacks the earlier keys.
+   */
   get oldest(): number {
     return Math.max(this.#firstKept, this.#compactionMark + 1);
   }
 
   get changes(): readonly Change[] {
-    return this.#changes.slice(this.#changes.base + 1, this.#changes.last) as Change[];
+    return this.#changes.slice(this.#firstIndex, this.#changes.last) as Change[];
+  }
+
+  /** The index of the oldest record in `#changes`, whose `base` is the last index that it has dropped. */
+  get #firstIndex(): number {
+    return this.#changes.base + 1;
   }
 
   /** Applies the next row. @throws EtcdFileError */
   add(row: Row): void {
-    const { position } = row;
-    const revision = revisionOf(row.key, position);
+    const revision = revisionOf(row.key, row.position);
     if (revision > this.revision) this.#changedKeys = new KeySet();
     this.revision = Math.max(this.revision, revision);
 
-    const { key, createRevision: created, modRevision: modified, version, value, lease } = keyValueOf(row);
+    const keyValue = keyValueOf(row);
+    const { key } = keyValue;
     // A row without a key only raises the revision, and etcd ignores the rows of revision 0.
     if (key === "" || revision === 0) return;
 
     const before = this.items.get(key) ?? null;
-    if (isTombstone(row.key)) {
-      if (before !== null) {
-        this.#countDeletion(before);
-      } else if (revision !== this.#compactionMark) {
-        // The delete of an unknown key changes nothing. But at the mark the delete is real, and goes into the undo log:
-        // the key is unknown only because the compaction has removed its earlier rows.
-        return;
-      }
+    if (!isTombstone(row.key)) {
+      this.#put(before, this.#itemOf(row, keyValue, revision, before));
+    } else if (before !== null) {
+      this.#countDeletion(before);
       this.items.delete(key);
-    } else {
-      // The same creation revision means an update. Another one means that the key was deleted and created again.
-      if (before?.created === created) {
-        this.state.countItem(-1, before);
-      } else if (before !== null) {
-        this.#countDeletion(before);
-      }
-      const base = before?.created === created ? before.base : this.deletedVersion;
-
-      // The row must agree with the revision under which it is stored, and its version must be in range.
-      if (modified !== revision || created < 0 || created > revision || version < 1 || base + version > MAX_NUMBER) {
-        throw damage(`the row at byte ${position} has revisions or a version that do not fit revision ${revision}`);
-      }
-
-      const bytes = typeof value === "string" ? utf8Length(value) : value.length;
-      const item: IndexedItem = {
-        // The two strings are equal. Reusing the earlier one lets all versions of a key share its memory.
-        key: before?.key ?? key,
-        bytes,
-        version: base + version,
-        base,
-        created,
-        modified,
-        lease,
-        position,
-        length: row.value.length,
-        cost: ITEM_BYTES + key.length + bytes + surchargeOf(value, bytes),
-        offHeapBytes: offHeapBytesOf(value, bytes),
-      };
-      this.items.set(key, item);
-      this.state.countItem(1, item);
-      this.highestVersion = Math.max(this.highestVersion, item.version);
+    } else if (revision !== this.#compactionMark) {
+      // The delete of an unknown key changes nothing. But at the mark the delete is real, and goes into the undo log:
+      // the key is unknown only because the compaction has removed its earlier rows.
+      return;
     }
     this.#appendToUndoLog({ revision, key: before?.key ?? key, before });
   }
 
+  /** Validates the row of a put, and returns the item that replaces `before`. @throws EtcdFileError */
+  #itemOf(
+    row: Row,
+    keyValue: ReturnType<typeof keyValueOf>,
+    revision: number,
+    before: IndexedItem | null,
+  ): IndexedItem {
+    const { key, createRevision: created, modRevision: modified, version, value, lease } = keyValue;
+    // The same creation revision means an update. Another one means that the key was deleted and created again.
+    const isUpdate = before?.created === created;
+    const base = isUpdate ? before.base : Math.max(this.deletedVersion, before?.version ?? 0);
+
+    // The row must agree with the revision under which it is stored, and its version must be in range.
+    const { position } = row;
+    if (modified !== revision || created < 0 || created > revision || version < 1 || base + version > MAX_NUMBER) {
+      throw damage(`the row at byte ${position} has revisions or a version that do not fit revision ${revision}`);
+    }
+
+    const bytes = typeof value === "string" ? utf8Length(value) : value.length;
+    return {
+      // The two strings are equal. Reusing the earlier one lets all versions of a key share its memory.
+      key: before?.key ?? key,
+      bytes,
+      version: base + version,
+      base,
+      created,
+      modified,
+      lease,
+      position,
+      rowBytes: row.value.length,
+      memoryBytes: ITEM_BYTES + key.length + bytes + surchargeOf(value, bytes),
+      offHeapBytes: offHeapBytesOf(value, bytes),
+    };
+  }
+
+  #put(before: IndexedItem | null, item: IndexedItem): void {
+    if (before?.created === item.created) {
+      this.liveMemory.countItem(-1, before);
+    } else if (before !== null) {
+      this.#countDeletion(before);
+    }
+    this.items.set(item.key, item);
+    this.liveMemory.countItem(1, item);
+    this.highestVersion = Math.max(this.highestVersion, item.version);
+  }
+
   /** Accounts for a key that was deleted. */
   #countDeletion(item: IndexedItem): void {
-    this.state.countItem(-1, item);
+    this.liveMemory.countItem(-1, item);
     this.deletedVersion = Math.max(this.deletedVersion, item.version);
   }
 
   /** Keeps a key's first change in each revision, and drops the oldest revisions that exceed the budget. */
   #appendToUndoLog(change: Change): void {
     if (this.budget === null || change.revision < this.#firstKept || this.#changedKeys.has(change.key)) return;
-    const { state, history } = this;
-    const { memory, minBytes } = this.budget;
     const changes = this.#changes;
     this.#changedKeys.add(change.key);
     changes.set(changes.last + 1, change);
-    history.countChange(1, change);
+    this.historyMemory.countChange(1, change);
 
-    // Drop the oldest records until the history fits. Dropping a record moves `#firstKept` past its revision, so the
-    // loop goes on to drop the rest of that revision, even if the history fits by then.
-    while (changes.base < changes.last) {
-      const first = changes.at(changes.base + 1) as Change;
-      const fits =
-        state.bytes + history.bytes <= memory.bytes && state.heapBytes + history.heapBytes <= memory.heapBytes;
-      if (first.revision >= this.#firstKept && (fits || history.bytes <= minBytes)) return;
+    while (this.#firstIndex <= changes.last) {
+      const first = changes.at(this.#firstIndex) as Change;
+      // Once a revision has lost a record, its other records are dropped too, even if the history fits by then.
+      const isIncomplete = first.revision < this.#firstKept;
+      if (!isIncomplete && this.#historyFits(this.budget)) return;
       this.#firstKept = first.revision + 1;
-      history.countChange(-1, first);
-      changes.drop(changes.base + 1);
+      this.historyMemory.countChange(-1, first);
+      changes.drop(this.#firstIndex);
     }
+  }
+
+  #historyFits({ memory, minBytes }: HistoryBudget): boolean {
+    const { liveMemory: live, historyMemory: history } = this;
+    if (history.bytes <= minBytes) return true;
+    return live.bytes + history.bytes <= memory.bytes && live.heapBytes + history.heapBytes <= memory.heapBytes;
   }
 }

@@ -27,9 +27,12 @@ export interface Revisions {
   versions(): Iterable<KeyVersion>;
 }
 
+/** The handle (see `Undone`) of a key that has no item. */
+const ABSENT = 0;
+
 /**
  * The changes that have been undone so far. It refers to an item by a *handle*, so that no item is copied to the heap.
- * A handle is the item's index in `#items` plus 1, and the handle 0 means that the key is absent.
+ * A handle is the item's index in `#items` plus 1.
  */
 class Undone {
   /**
@@ -44,22 +47,40 @@ class Undone {
   /** Stores an item, and returns its new handle. */
   keep(item: Item | null): number {
     // `push` returns the new length, which is the index plus 1.
-    return item === null ? 0 : this.#items.push(item);
+    return item === null ? ABSENT : this.#items.push(item);
   }
 
   itemOf(handle: number): Item | null {
-    return handle === 0 ? null : this.#items.at(handle - 1);
+    return handle === ABSENT ? null : this.#items.at(handle - 1);
   }
 }
 
-/** A slice handles this many keys or changes, which takes about a millisecond. */
+/** The work pauses after this many keys or leases, which take about a millisecond. */
 export const SLICE_ROWS = 2048;
+/** Undoing a change is slower, so the work pauses after fewer. */
 const SLICE_CHANGES = 256;
 /**
  * The undo log holds an append without its value, while the file repeats the whole value. The history in the file is
  * cut once it is this much larger than the store and its undo log together.
  */
 const MAX_GROWTH_BYTES = 64 << 20;
+
+/**
+ * Returns the changes from etcd's original mark on, if the store was restored from etcd's file with `--keep-revisions`
+ * and has neither compacted nor lost history since. That mark is the store's `compacted`. The history then begins one
+ * revision later, but still holds the changes at the mark, behind a sentinel record (see format.ts).
+ *
+ * A restore by kvraft 0.3.0 has no sentinel. The file's mark is then one higher than etcd's original, until the store's
+ * next compaction.
+ */
+function changesFromRestoredMark(store: KvStore): PastChanges | undefined {
+  const { history, compacted } = store.view;
+  if (history.oldest !== compacted + 1) return undefined;
+  const changes = history.after(compacted - 1);
+  const [first] = changes;
+  const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
+  return hasSentinel ? changes.slice(1) : undefined;
+}
 
 /** A copy-on-write view of a store's keys and history, which later writes do not change. */
 export class FrozenKeys {
@@ -75,24 +96,16 @@ export class FrozenKeys {
 
   constructor(store: KvStore) {
     const { items, history, compacted, revision } = store.view;
-
-    // A store that was restored with `--keep-revisions` keeps etcd's original mark, unless it has compacted or lost
-    // history since. Its history then begins at `compacted + 1`, but still holds a sentinel and the changes
-    // at `compacted` (see format.ts). `fromMark` begins with those. For a history that begins elsewhere, it is empty.
-    //
-    // If the restore was made by kvraft 0.3.0, the file's mark is one higher than etcd's original, until the store's
-    // next compaction.
-    const fromMark = history.after(history.oldest === compacted + 1 ? compacted - 1 : revision);
-    const [first] = fromMark;
-    const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
-    this.#restoredMark = hasSentinel ? compacted : undefined;
+    const restoredChanges = changesFromRestoredMark(store);
+    this.#restoredMark = restoredChanges === undefined ? undefined : compacted;
+    // The history may still have revisions that etcd's clients have compacted, and these must not reappear.
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
 
     // If the history lacks the last revision, a watch from that revision must end as "compacted", instead of missing
     // that revision's deletes. So the file continues one revision later, at a revision without changes.
     this.revision = Math.max(revision, this.#oldest);
     this.#items = items.copy().lazy();
-    this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
+    this.#changes = restoredChanges ?? history.after(this.#oldest - 1);
     this.#maxHistoryBytes = store.bytes + store.historyBytes + MAX_GROWTH_BYTES;
   }
 
@@ -105,35 +118,36 @@ export class FrozenKeys {
     const undone = new Undone();
     const mark = yield* this.#undo(undone);
 
-    // `state` collects the items as they were at the mark, and `revisions` the revision of each, by which they are
-    // sorted.
-    const state = new ItemRefs();
-    const revisions = new NumberList();
+    const itemsAtMark = new ItemRefs();
+    const sortKeys = new NumberList();
     const add = (item: Item): void => {
-      state.push(item);
-      // A key that release 0.1 wrote has revision 0, and counts as revision 1.
-      revisions.push(item.modified || 1);
+      itemsAtMark.push(item);
+      sortKeys.push(revisionOf(item));
     };
 
     // Collect the keys that have not changed since the mark, and then the changed keys as they were at the mark.
     let work = 0;
     for (const item of this.#items.scan()) {
       if (item !== null && undone.atMark.get(item.key) === undefined) add(item);
-      if (++work % SLICE_ROWS === 0) yield;
+      work++;
+      if (work % SLICE_ROWS === 0) yield;
     }
+    // Without a key, `from` iterates over the whole map.
     for (const { value: handle } of undone.atMark.from()) {
       const item = undone.itemOf(handle);
       if (item !== null) add(item);
-      if (++work % SLICE_ROWS === 0) yield;
+      work++;
+      if (work % SLICE_ROWS === 0) yield;
     }
 
-    // Sort `state` in place. The sort runs in steps, and each yields the amount of work that it has done.
-    for (const stepWork of sortRefs(state, byNumber(revisions))) {
-      if ((work += stepWork) < SLICE_ROWS) continue;
+    // Sort the items in place. The sort runs in steps, and each yields the amount of work that it has done.
+    for (const stepWork of sortRefs(itemsAtMark, byNumber(sortKeys))) {
+      work += stepWork;
+      if (work < SLICE_ROWS) continue;
       work = 0;
       yield;
     }
-    return { mark, versions: () => inOrder(state, undone, this.#changes) };
+    return { mark, versions: () => inOrder(itemsAtMark, undone, this.#changes) };
   }
 
   /**
@@ -157,23 +171,23 @@ export class FrozenKeys {
         if (past.revision !== revision) break;
         const afterHandle = undone.atMark.get(past.key) ?? undone.keep(this.#items.get(past.key) ?? null);
         const after = undone.itemOf(afterHandle);
-        // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is
-        // unknown.
-        if (past.before !== null || after !== null || revision === this.#restoredMark) {
-          changesOfRevision.push([end - 1, afterHandle]);
-        }
+        const wasCreatedAndDeleted = past.before === null && after === null;
+        // At a restored mark, a null `before` only means that the earlier item is unknown, so the delete is real.
+        if (!wasCreatedAndDeleted || revision === this.#restoredMark) changesOfRevision.push([end - 1, afterHandle]);
         bytes += after?.bytes ?? 0;
         becomesMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
         if (end % SLICE_CHANGES === 0) yield;
       }
 
-      // Undo the changes, and keep their versions. The mark is not undone, and only its deletes (handle 0) are kept.
+      // Undo the changes, and keep their versions. The mark is not undone, and only its deletes are kept.
       for (const [i, [index, afterHandle]] of changesOfRevision.entries()) {
         if (!becomesMark) {
-          const before = lazyItemBefore(changes, index, () => undone.itemOf(afterHandle) as Item);
+          // Only an append needs the item after it, which always exists, to recover the earlier value.
+          const itemAfterAppend = (): Item => undone.itemOf(afterHandle) as Item;
+          const before = lazyItemBefore(changes, index, itemAfterAppend);
           undone.atMark.set(changes.keyAt(index), undone.keep(before));
         }
-        if (!becomesMark || afterHandle === 0) {
+        if (!becomesMark || afterHandle === ABSENT) {
           undone.versions.push(index);
           undone.versions.push(afterHandle);
         }
@@ -193,16 +207,24 @@ export class FrozenKeys {
  */
 function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
   if (after === null) return true;
-  const version = after.version - after.base;
-  if (before === null) return version === 1 && after.created === revision;
-  return version === before.version - before.base + 1 && after.created === before.created;
+  if (before === null) return etcdVersionOf(after) === 1 && after.created === revision;
+  return etcdVersionOf(after) === etcdVersionOf(before) + 1 && after.created === before.created;
 }
 
-function* inOrder(state: ItemRefs, undone: Undone, changes: PastChanges): Generator<KeyVersion> {
-  for (let index = 0; index < state.length; index++) {
-    const item = state.at(index);
-    // A key of release 0.1 has revision 0, at which etcd would drop it.
-    yield { revision: item.modified || 1, key: item.key, item };
+/** etcd counts each key's versions from 1, whereas the store counts them from the item's `base`. */
+function etcdVersionOf({ version, base }: Pick<Item, "version" | "base">): number {
+  return version - base;
+}
+
+/** A key that release 0.1 wrote has revision 0, at which etcd would drop it. It counts as revision 1. */
+function revisionOf(item: Item): number {
+  return item.modified || 1;
+}
+
+function* inOrder(itemsAtMark: ItemRefs, undone: Undone, changes: PastChanges): Generator<KeyVersion> {
+  for (let index = 0; index < itemsAtMark.length; index++) {
+    const item = itemsAtMark.at(index);
+    yield { revision: revisionOf(item), key: item.key, item };
   }
   for (let at = undone.versions.length - 2; at >= 0; at -= 2) {
     const { revision, key } = changes.at(undone.versions.at(at));

@@ -5,11 +5,11 @@
 import { createHash } from "node:crypto";
 
 import { borrowValue, etcdRowOf, fromByteString, PackedMap, toByteString, undecoded } from "../../kvraft/internal.js";
-import type { ByteString, KvStore } from "../../kvraft/internal.js";
+import type { ByteString, Granted, KvStore } from "../../kvraft/internal.js";
 import { supports } from "../../service/internal.js";
 import { keyValueOf } from "../kv-responses.js";
 import type { KeyValue } from "../messages.js";
-import { encodeFrame, FRAME_HEADER_BYTES } from "../wire/protobuf-encode.js";
+import { delimitedBytes, encodeFrame, FRAME_HEADER_BYTES } from "../wire/protobuf-encode.js";
 import { TYPES, type Type } from "../wire/schema.js";
 import { Bucket, COMPACTION_KEYS, REVISION_KEY_BYTES, REVISION_SEPARATOR, RevisionKeyAt, TOMBSTONE } from "./format.js";
 import { layOut, type Row, type Rows } from "./write-bolt.js";
@@ -20,8 +20,8 @@ const KEY_HEAP_BYTES = 24;
 const CHANGE_HEAP_BYTES = 192;
 const LEASE_HEAP_BYTES = 16;
 /**
- * Caps the estimate for all keys at this fraction of the store's own heap. `KEY_HEAP_BYTES` alone would be too high for
- * a store of short keys, which are packed into pages, and for which the writer holds no pointer.
+ * Caps the estimate for all keys at this fraction of the store's own heap. Short keys lie together in shared buffers,
+ * outside the heap, and the writer needs less than `KEY_HEAP_BYTES` for each of them.
  */
 const KEYS_HEAP_FRACTION = 1 / 8;
 const LEASE_ID_BYTES = 8;
@@ -49,7 +49,9 @@ export class SnapshotWriter {
   /** `nowMs` is the time of day, from which keys with a TTL get the time that they have left. */
   constructor(store: KvStore, nowMs: number) {
     this.#keys = new FrozenKeys(store);
-    this.#leases = leaseRows(store.leases, store.leases.each(), nowMs);
+    // `leaseRows` runs later, so fix the set of leases now.
+    const presentLeases = store.leases.each();
+    this.#leases = leaseRows(store.leases, presentLeases, nowMs);
     // Older cluster versions store keys in another form. Decoding such a key and encoding it again gives its bytes.
     const hasByteKeys = supports(store.view.clusterVersion, "byteKeys");
     this.#bytesOfKey = hasByteKeys ? (key) => key : (key) => toByteString(fromByteString(key));
@@ -63,10 +65,13 @@ export class SnapshotWriter {
    */
   *chunks(): Generator<Buffer, undefined> {
     const { mark, versions } = yield* pausing(this.#keys.revisions());
+
+    // The file has all of etcd's buckets, but only three of them get rows.
     const buckets = new Map<string, Rows>(Object.values(Bucket).map((name) => [name, () => []]));
     buckets.set(Bucket.key, () => this.#keyRows(versions()));
     buckets.set(Bucket.lease, yield* pausing(this.#leases));
     buckets.set(Bucket.meta, () => COMPACTION_KEYS.map((name) => rowOf(Buffer.from(name), revisionKey(mark, 0))));
+
     const { bytes, nodes } = yield* pausing(layOut(buckets));
     this.databaseBytes = bytes;
     const hash = createHash("sha256");
@@ -87,16 +92,12 @@ export class SnapshotWriter {
       last = revision;
       const key = this.#bytesOfKey(stored);
       if (item === null) {
-        yield rowOf(revisionKey(revision, sub, true), encode(TYPES.KeyValue, { key }));
+        yield rowOf(revisionKey(revision, sub, /* isDelete */ true), encode(TYPES.KeyValue, { key }));
       } else {
-        // Take the value as it is stored, without copying it or decoding it to text. The other fields come from the row
-        // that a range with `keysOnly` would return.
+        // The value is neither copied nor decoded to text, so it is read apart from the other fields.
         const value = undecoded(borrowValue(item));
-        yield keyValueRow(revisionKey(revision, sub), {
-          ...keyValueOf(etcdRowOf(item, /* keysOnly */ true)),
-          key,
-          value,
-        });
+        const withoutValue = keyValueOf(etcdRowOf(item, /* keysOnly */ true));
+        yield keyValueRow(revisionKey(revision, sub), { ...withoutValue, key, value });
       }
     }
     // etcd continues at the revision of the last row. A row without a key only raises that.
@@ -117,26 +118,19 @@ function* pausing<T>(steps: Generator<void, T>): Generator<Buffer, T> {
  * of a key with its own TTL (`isOwn`) gets the time that is left. No row has a remaining TTL, because etcd would then
  * grant only that at every keep-alive.
  */
-function* leaseRows(
-  leases: KvStore["leases"],
-  granted: ReturnType<KvStore["leases"]["each"]>,
-  nowMs: number,
-): Generator<void, Rows> {
+function* leaseRows(leases: KvStore["leases"], granted: Iterable<Granted>, nowMs: number): Generator<void, Rows> {
   const sorted = new PackedMap();
   const idBytes = Buffer.alloc(LEASE_ID_BYTES);
 
-  // The store has two clocks (kvraft/store/leases/): the lease clock, and the TTL clock for the TTLs of keys. Only the
-  // TTL clock counts downtime. So advance it to `nowMs`, as a new leader would, and tell `remainingMs` its offset from
-  // the time of day, which applies to all TTLs that have started so far.
-  const ttlClockMs = leases.ttlClock.readingAfterDowntime(nowMs);
-  const downtime = [/* offsetMs */ nowMs - ttlClockMs, /* upToMs */ ttlClockMs] as const;
+  const timeLeftMsOf = timeLeftAt(leases, nowMs);
 
   let count = 0;
   for (const lease of granted) {
-    const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, ttlClockMs, downtime) : lease.ttlMs;
+    const ttlMs = lease.isOwn ? timeLeftMsOf(lease) : lease.ttlMs;
     idBytes.writeBigInt64BE(BigInt(lease.id));
     sorted.set(idBytes.toString("latin1"), Math.max(1, Math.ceil(ttlMs / 1000)));
-    if (++count % SLICE_ROWS === 0) yield;
+    count++;
+    if (count % SLICE_ROWS === 0) yield;
   }
   return function* () {
     for (const { key, value: ttl } of sorted.from()) {
@@ -144,6 +138,18 @@ function* leaseRows(
       yield rowOf(id, encode(TYPES.StoredLease, { id: id.readBigInt64BE(), ttl }));
     }
   };
+}
+
+/**
+ * Returns a function that gives the time that a key's TTL has left at the time of day `nowMs`. The store's clock for
+ * TTLs (kvraft/store/leases/) stands still while the cluster is down, but a TTL must count that time too. So the clock
+ * is advanced to `nowMs`, as a new leader would do.
+ */
+function timeLeftAt(leases: KvStore["leases"], nowMs: number): (lease: Granted) => number {
+  const ttlClockMs = leases.ttlClock.readingAfterDowntime(nowMs);
+  // This offset of the clock from the time of day applies to all TTLs that have started so far.
+  const downtime = [/* offsetMs */ nowMs - ttlClockMs, /* upToMs */ ttlClockMs] as const;
+  return (lease) => leases.remainingMs(lease, leases.clockMs, ttlClockMs, downtime);
 }
 
 function revisionKey(revision: number, sub: number, isDelete = false): Buffer {
@@ -167,8 +173,8 @@ function rowOf(key: Uint8Array, value: Uint8Array): Row {
 /** Measures the row without copying its value, whose field is a tag, a varint of its length, and its bytes. */
 function keyValueRow(key: Uint8Array, keyValue: KeyValue): Row {
   const bytes = Buffer.byteLength(keyValue.value ?? "");
-  // An empty value has no field. The tag takes 1 byte, and the varint 1 byte for each 7 significant bits of the length.
-  const fieldBytes = bytes === 0 ? 0 : 1 + Math.ceil((32 - Math.clz32(bytes)) / 7) + bytes;
+  // An empty value has no field. The tag takes 1 byte.
+  const fieldBytes = bytes === 0 ? 0 : 1 + delimitedBytes(bytes);
   const valueBytes = encode(TYPES.KeyValue, { ...keyValue, value: "" }).length + fieldBytes;
   return { key, valueBytes, value: () => encode(TYPES.KeyValue, keyValue) };
 }

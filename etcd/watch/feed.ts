@@ -66,11 +66,10 @@ const OBJECT_BYTES = 200;
 const REFERENCE_BYTES = 8;
 /** A range may collect this many changes of a revision even if the memory share is used up. */
 const GUARANTEED_CHANGES = 16;
-/**
- * Dispatching a bulk delete decodes the deleted items into objects, which may fill this fraction of the heap. It is the
- * same fraction that a store may fill if it keeps its items as objects.
- */
+/** Dispatching a bulk delete decodes the deleted items into objects, which may fill this fraction of the heap. */
 const DECODED_FRACTION = 1 / 3;
+/** With this cluster version, `heapBytesOf` measures an item as an object, and not as a record in a packed page. */
+const AS_OBJECT = SINCE.surcharges;
 /** Adding a change to a list takes this fraction of a step, the unit of work in a time slice (budgets.ts). */
 const LIST_STEPS = 1 / 8;
 
@@ -103,7 +102,8 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   /** The subscribers have been handed all changes up to this revision. */
   get dispatched(): number {
-    return (this.firstPending ?? this.#store.revision + 1) - 1;
+    const { firstPending } = this;
+    return firstPending === undefined ? this.#store.revision : firstPending - 1;
   }
 
   get hasBacklog(): boolean {
@@ -112,12 +112,10 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   /** Calls back, between two revisions, once the present backlog has been dispatched. */
   afterBacklog(callback: () => void): void {
-    if (this.hasBacklog) {
-      // Attach the callback to the last entry of the backlog.
-      ((this.backlog.at(this.backlog.length - 1) as Pending).callbacks ??= []).push(callback);
-    } else {
-      callback();
-    }
+    if (!this.hasBacklog) return callback();
+    const last = this.backlog.at(this.backlog.length - 1) as Pending;
+    last.callbacks ??= [];
+    last.callbacks.push(callback);
   }
 
   /** Adds a subscriber, whose `next` must be above the store's revision. */
@@ -141,7 +139,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   close(): void {
     if (this.#store[Internal.hooks].listener === this) this.#store[Internal.hooks].listener = undefined;
     this.#subscribers.clear();
-    for (const pending of this.backlog) this.#charge(pending, -pending.bytes);
+    for (const pending of this.backlog) this.#changeMemory(pending, -pending.bytes);
   }
 
   // ---- inside apply -------------------------------------------------------------------------------------------------
@@ -153,12 +151,12 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     const changes: Change[] = [];
     let bytes = OBJECT_BYTES;
 
-    // An undo record holds a changed key's earlier item. `firstCovered` returns the first watched key from a key on.
+    // An undo record holds a changed key's earlier item.
     for (const past of undoRecords.values()) {
-      // Count the lookup as work of the time slice in which the entry is applied. This charges no memory.
+      // Count the lookup of these bytes as CPU work of the time slice in which the entry is applied.
       chargeBytes(past.key.length);
       if (mustPause()) yield;
-      if (this.groups.firstCovered(past.key) !== past.key) continue;
+      if (!this.#isWatched(past.key)) continue;
       const after = items.get(past.key) ?? null;
       // A key that was created and deleted again has not changed.
       if (past.before === null && after === null) continue;
@@ -172,10 +170,13 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     if (this.hasBacklog && bytes > this.#memory.free) return this.#pushGap(revision, revision);
     const bulk = isBulk ? changeset : undefined;
     // A single revision is always accepted. Its values were in the store a moment ago, so it takes little new memory.
-    this.#push(
-      { revision, gapEnd: 0, changes, bulk, bytes: 0, callbacks: undefined },
-      Math.max(0, Math.min(bytes, this.#memory.free)),
-    );
+    const chargedBytes = Math.max(0, Math.min(bytes, this.#memory.free));
+    this.#push({ revision, gapEnd: 0, changes, bulk, bytes: 0, callbacks: undefined }, chargedBytes);
+  }
+
+  #isWatched(key: ByteString): boolean {
+    // `firstCovered` returns the first watched key from a key on.
+    return this.groups.firstCovered(key) === key;
   }
 
   onReplaced(): void {
@@ -197,11 +198,11 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   #push(pending: Pending, bytes: number): void {
     this.backlog.push(pending);
-    this.#charge(pending, bytes);
+    this.#changeMemory(pending, bytes);
     this.#onBacklog();
   }
 
-  #charge(pending: Pending, bytes: number): void {
+  #changeMemory(pending: Pending, bytes: number): void {
     pending.bytes += bytes;
     this.#memory.change(bytes);
   }
@@ -220,7 +221,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   }
 
   protected override onDispatched(pending: Pending): void {
-    this.#charge(pending, -pending.bytes);
+    this.#changeMemory(pending, -pending.bytes);
     if (pending.callbacks !== undefined) for (const callback of pending.callbacks) callback();
   }
 
@@ -247,14 +248,15 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
    */
   protected account(pending: Pending, group: Group, bytes: number): boolean {
     this.budget.spend(LIST_STEPS);
-    // Null means that the group has already dropped its changes, and its subscribers have been told.
-    if (group.changes === null || group.changes.length <= GUARANTEED_CHANGES) return true;
+    // A group that has dropped its changes collects no more. False would tell its subscribers a second time.
+    if (group.changes === null) return true;
+    if (group.changes.length <= GUARANTEED_CHANGES) return true;
     if (bytes > this.#memory.free || this.#freeHeapBytes < 0) {
-      this.#charge(pending, -group.bytes);
+      this.#changeMemory(pending, -group.bytes);
       return false;
     }
     group.bytes += bytes;
-    this.#charge(pending, bytes);
+    this.#changeMemory(pending, bytes);
     return true;
   }
 
@@ -293,10 +295,15 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   ): Generator<Change | undefined> {
     for (const removal of removals) {
       for (const before of this.#watchedIn(removal)) {
-        // A decoded item is an object, so measure it as the cluster version `surcharges` does, which packs no items.
-        // `before` is undefined after a seek, which takes no heap.
-        this.#freeHeapBytes -= heapBytesOf(before, SINCE.surcharges);
-        if (before === undefined || undoRecords.has(before.key)) {
+        if (before === undefined) {
+          yield undefined;
+          continue;
+        }
+
+        // `account` drops the groups' changes once the decoded items have used up their heap.
+        this.#freeHeapBytes -= heapBytesOf(before, AS_OBJECT);
+        // A key with an undo record is covered by `changes`.
+        if (undoRecords.has(before.key)) {
           yield undefined;
         } else {
           // An `appendedAt` of -1 says that the change is no append, so `before` has the whole old value.
@@ -309,20 +316,20 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   /** Yields the watched items of a bulk delete. It seeks past the other keys, and yields undefined for each seek. */
   *#watchedIn(removal: Removal): Generator<Item | undefined> {
-    // `seekTo` is the next watched key to scan from. It stays undefined if a scan finds no further one, which ends the
-    // loop.
-    for (let seekTo = this.groups.firstCovered(removal.prefix); seekTo !== undefined;) {
-      const items = removal.from(seekTo);
-      seekTo = undefined;
-      for (const item of items) {
-        const covered = this.groups.firstCovered(item.key);
-        if (covered !== item.key) {
-          seekTo = covered;
+    let runStart = this.groups.firstCovered(removal.prefix);
+    while (runStart !== undefined) {
+      // Scan one run of watched keys. It ends at the first key that is not watched, or with the deleted items.
+      let nextRunStart: ByteString | undefined;
+      for (const item of removal.from(runStart)) {
+        const watchedKey = this.groups.firstCovered(item.key);
+        if (watchedKey !== item.key) {
+          nextRunStart = watchedKey;
           break;
         }
         yield item;
       }
       yield undefined;
+      runStart = nextRunStart;
     }
   }
 }

@@ -108,8 +108,13 @@ class Hub implements StreamHost {
    * `#work` cannot do that, as it waits until the replica has been rebuilt.
    */
   async #cancelAfterDivergence(): Promise<void> {
-    const oldest = this.replica.store.revision + 1;
-    const cancellations = Array.from(this.#streams, (stream) => ({ stream, steps: stream.recall(oldest) }));
+    // Every revision that the replica has now may be wrong, so the clients are told that all are compacted. The watches
+    // to cancel are chosen now, because that needs the keys, which the rebuild removes.
+    const compactRevision = this.replica.store.revision + 1;
+    const cancellations = Array.from(this.#streams, (stream) => ({
+      stream,
+      steps: stream.cancelAsCompacted(compactRevision),
+    }));
 
     // The server reports the divergence just before it starts to rebuild the replica. Let it start before any watch is
     // cancelled. Otherwise a watcher in this process could react at once, and read the wrong state again.
@@ -168,8 +173,8 @@ class Hub implements StreamHost {
         if (stream === undefined) return;
         this.#queued.delete(stream);
         // The stream's work may span several slices. `freeze` registers it as a long read, which gives it a signal.
-        const { view: work, signal } = this.replica.server.freeze(() => stream.work());
-        this.#current = { stream, work, signal };
+        const longRead = this.replica.server.freeze(() => stream.work());
+        this.#current = { stream, work: longRead.view, signal: longRead.signal };
       }
       const { stream, work } = this.#current;
       try {

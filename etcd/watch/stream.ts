@@ -185,20 +185,20 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * Cancels the watches as compacted after the replica has diverged, so that their clients list again. `oldest` is the
-   * compact revision that the clients are told. The steps yield whenever the slice is spent.
+   * Cancels the watches after the replica has diverged, so that their clients list again. It chooses the watches at
+   * once, sparing those of lock waiters. The returned steps cancel them, and yield whenever the slice is spent.
    */
-  recall(oldest: number): Generator<void> {
+  cancelAsCompacted(compactRevision: number): Generator<void> {
     const watches = [...this.#watches.values()].filter((watch) => !this.#isLockWaiter(watch));
-    return this.#endAll(watches, oldest);
+    return this.#endAll(watches, compactRevision);
   }
 
-  *#endAll(watches: readonly Watch[], oldest: number): Generator<void> {
+  *#endAll(watches: readonly Watch[], compactRevision: number): Generator<void> {
     for (const watch of watches) {
       if (this.#host.slice.isSpent) yield;
       if (this.#isClosed) return;
       this.#holdIfUnconfirmed();
-      if (this.#watches.get(watch.id) === watch) this.#endAsCompacted(watch, oldest);
+      if (this.#watches.get(watch.id) === watch) this.#endAsCompacted(watch, compactRevision);
       if (this.#outbox.canFlush) this.#outbox.flush();
     }
     this.#host.wake(this);
@@ -230,7 +230,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       this.#host.wake(this);
     };
     waiting.then(release, (error: Error) => this.end(error));
-    return (outbox.isHeld = true);
+    outbox.isHeld = true;
+    return true;
   }
 
   #retryLater(): void {
@@ -415,7 +416,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     // The watch's turn ends, and is charged with the bytes that it has read. There is no page if the history has
     // dropped its revisions during the read. The watch's next turn then finds out whether it has been compacted.
     this.#lagging.requeue(watch, page?.batch.bytes ?? 0);
-    if (page === undefined || this.#holdIfUnconfirmed()) return;
+    if (page === undefined) return;
+    if (this.#holdIfUnconfirmed()) return;
 
     const { batch, revision } = page;
     if (batch.bytes > responses.maxBytes) return this.#endAsCompacted(watch, revision + 1);
