@@ -1,11 +1,9 @@
 // One call or stream on the etcd port, from its headers to the end of its response, in gRPC or JSON. An `Exchange`
 // decodes the requests, passes them to the service, and sends the responses.
 //
-// A call is *over* once its status is decided: the service gets no more requests, and its messages are ignored. It is
-// *closed* once the response has been written or the client has gone. It counts against the limits until it is closed
-// and its handler has returned, so a client cannot pile up work by cancelling. A request is decoded only when the heap
-// has room for it, and the client is paused until then. A call has no timer of its own; the listener calls `check`
-// periodically.
+// A call counts against the limits until it is closed and its handler has returned, so a client cannot pile up work by
+// cancelling. A request is decoded only when the heap has room for it, and the client is paused until then. A call has
+// no timer of its own; the listener calls `check` periodically.
 //
 // A call can be ended in three ways, from the gentlest to the hardest:
 //
@@ -69,6 +67,25 @@ export interface Admitted {
   readonly onClose: (exchange: Exchange) => void;
 }
 
+/**
+ * The life cycle of a call, which only moves forward. A unary call's handler may still be running in any state.
+ *
+ *   open     Requests and messages flow.
+ *   over     The status is decided. The service gets no more requests, and its messages are ignored.
+ *   closed   The response has been written, or the client has gone. An open call can get here directly.
+ */
+type State = "open" | "over" | "closed";
+
+/**
+ * The state of the loop that hands requests to the service (`#deliver`).
+ *
+ *   idle             New input, or the service's `resume`, starts the loop.
+ *   running          The loop is on the stack.
+ *   scheduled        The loop will run in a microtask, or in a later time slice.
+ *   awaitingMemory   The loop will run once there is room to decode the next request.
+ */
+type Delivery = "idle" | "running" | "scheduled" | "awaitingMemory";
+
 /** The work of handling a request and of decoding one of its fields, in the units of slices.ts. */
 const REQUEST_WORK = 512;
 const FIELD_WORK = 32;
@@ -102,12 +119,16 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   readonly #startMs: number;
   /** The service's side of a stream. It is undefined for a unary call. */
   #inbound: Inbound<object> | undefined;
+  #state: State = "open";
+  #isHandlerRunning = false;
   #controller: AbortController | undefined;
   #abortReason: EtcdError | undefined;
   #bufferedBytes = 0;
   /** When the incomplete request began to arrive, and when the client last read part of the response. */
   #inputSinceMs: number;
   #outputSinceMs = 0;
+  /** The time since which another call has been waiting for this call's memory. */
+  #blockingSinceMs: number | undefined;
 
   // The input. Bytes flow from the client's body to the deframer, and from there as requests to the service.
   /** False once the service has had its last request, or the call is over. */
@@ -118,17 +139,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #isBodyPaused = false;
   /** Whether the service has called `pause`. */
   #isPausedByService = false;
-  /** Whether the next request waits for the memory to decode it. */
-  #isWaitingForMemory = false;
-  /** The time since which another call has been waiting for this call's memory. */
-  #blockingSinceMs: number | undefined;
-  /** Whether `#deliver` is running or scheduled. */
-  #isDelivering = false;
-
-  // The life cycle: open, then over, then closed. A unary call's handler may still be running in any of the three.
-  #isHandlerRunning = false;
-  #isOver = false;
-  #isClosed = false;
+  #delivery: Delivery = "idle";
 
   constructor(context: PortContext, admitted: Admitted) {
     const { link, protocol, method } = admitted;
@@ -152,7 +163,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     link.body.on("data", (chunk: Buffer) => this.#onData(chunk));
     link.body.on("end", () => {
       this.#hasBodyEnded = true;
-      if (!this.#isDelivering) this.#deliver();
+      if (this.#delivery === "idle") this.#deliver();
     });
     if (!this.method.isStream) return;
 
@@ -168,13 +179,18 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return this.#startMs + this.#admitted.timeoutMs;
   }
 
+  /** Whether the status is decided, as it is for a closed call too. */
   get isOver(): boolean {
-    return this.#isOver;
+    return this.#state !== "open";
+  }
+
+  get #isClosed(): boolean {
+    return this.#state === "closed";
   }
 
   /** Whether the call waits for its client, to send the request or to read the response. */
   get isStalled(): boolean {
-    return !this.#isHandlerRunning && !this.#isDelivering;
+    return !this.#isHandlerRunning && this.#delivery === "idle";
   }
 
   get signal(): AbortSignal {
@@ -190,43 +206,48 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (this.method.isStream && this.#deframer.isEmpty) this.#inputSinceMs = this.#context.clock.now();
     this.#deframer.push(chunk);
     this.#context.decoding.spend(chunk.length);
-    if (!this.#isDelivering) return this.#deliver();
+    if (this.#delivery === "idle") return this.#deliver();
     this.#pauseBody(true);
     this.#updateBufferedBytes();
   }
 
-  /** Hands the complete requests to the service, until the service pauses or the time slice for decoding is spent. */
   #deliver(): void {
     if (!this.#wantsRequests) return;
-    const { decoding } = this.#context;
-    // The two returns inside the loop leave this flag set, because each has scheduled another run of `#deliver`.
-    this.#isDelivering = true;
+    this.#delivery = "running";
     try {
-      while (this.#wantsRequests && !this.#isPausedByService) {
-        if (decoding.isSpent) {
-          decoding.deferFor(this.holder, () => this.#deliver());
-          return this.#updateBufferedBytes();
-        }
-        if (this.#deliverOne()) continue;
-        if (this.#isWaitingForMemory) return this.#updateBufferedBytes();
-        break;
-      }
+      this.#deliverBuffered();
     } catch (error) {
       this.end(error);
     }
-    this.#isDelivering = false;
-    this.#pauseBody(this.#isPausedByService && this.#wantsRequests);
+
+    // The loop becomes idle, unless it has arranged to run again.
+    if (this.#delivery === "running") {
+      this.#delivery = "idle";
+      this.#pauseBody(this.#isPausedByService && this.#wantsRequests);
+    }
     this.#updateBufferedBytes();
   }
 
-  /** Returns false if there is no complete request, or no memory for it. */
-  #deliverOne(): boolean {
-    const deframer = this.#deframer;
-    const request = this.#decodeNext();
-    if (request === undefined) {
-      if (this.#hasBodyEnded && !this.#isWaitingForMemory) this.#onRequestsEnd();
-      return false;
+  /** Hands the complete requests to the service, until the service pauses, or time or memory runs out. */
+  #deliverBuffered(): void {
+    while (this.#wantsRequests && !this.#isPausedByService) {
+      if (this.#context.decoding.isSpent) {
+        this.#delivery = "scheduled";
+        this.#context.decoding.deferFor(this.holder, () => this.#deliver());
+        return;
+      }
+
+      const request = this.#decodeNext();
+      if (request === undefined) {
+        if (this.#hasBodyEnded && this.#delivery !== "awaitingMemory") this.#onRequestsEnd();
+        return;
+      }
+      this.#deliverOne(request);
     }
+  }
+
+  #deliverOne(request: object): void {
+    const deframer = this.#deframer;
     // Shrink the reservation, which was made for an upper bound on the number of fields. Shrinking needs no room.
     this.memory.tryReserveRequest(this.#heapBytesOf(deframer.lastBytes, deframer.lastFields));
     if (this.#inbound === undefined) {
@@ -235,10 +256,12 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
       if (!deframer.isEmpty) this.#inputSinceMs = this.#context.clock.now();
       this.#inbound.onRequest(request);
     }
-    return true;
   }
 
-  /** Charges the slicer for invalid requests too, which can take as long as valid ones. */
+  /**
+   * Returns undefined if there is no complete request, or no memory for it. It charges the slicer for invalid requests
+   * too, which can take as long as valid ones.
+   */
   #decodeNext(): object | undefined {
     const deframer = this.#deframer;
     try {
@@ -259,12 +282,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
    */
   readonly #reserveOrWait = (bytes: number, fields: number): boolean => {
     if (this.memory.tryReserveRequest(this.#heapBytesOf(bytes, fields))) return true;
-    this.#isWaitingForMemory = true;
+    this.#delivery = "awaitingMemory";
     this.memory.awaitRequest(this.#heapBytesOf(bytes, fields), () => {
-      this.#context.decoding.deferFor(this.holder, () => {
-        this.#isWaitingForMemory = false;
-        this.#deliver();
-      });
+      this.#context.decoding.deferFor(this.holder, () => this.#deliver());
     });
     return false;
   };
@@ -330,21 +350,21 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (!this.#isPausedByService) return;
     this.#isPausedByService = false;
     this.#inputSinceMs = this.#context.clock.now();
-    if (this.#isDelivering) return;
+    if (this.#delivery !== "idle") return;
     // Deliver in a microtask, so that the service gets no request while it is still inside `resume`.
-    this.#isDelivering = true;
+    this.#delivery = "scheduled";
     queueMicrotask(() => this.#deliver());
   }
 
   // ---- responses ----------------------------------------------------------------------------------------------------
 
   send(message: object): boolean {
-    if (this.#isOver) return false;
+    if (this.isOver) return false;
     try {
       const maxEstimateBytes = this.#context.budget.memory.maxBytes / 4;
       const isKeepingUp = this.#outbox.send(message, maxEstimateBytes);
       // Queuing the message may have filled the node's buffers, and so have evicted this call.
-      return isKeepingUp && !this.#isOver;
+      return isKeepingUp && !this.isOver;
     } catch (error) {
       this.end(error);
       return false;
@@ -352,7 +372,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   end(error?: unknown): void {
-    if (this.#isOver) return;
+    if (this.isOver) return;
     const sent = error === undefined ? undefined : publicError(error, this.method.name, this.#context.logger);
     this.#conclude(sent);
     this.#outbox.end(sent);
@@ -385,19 +405,24 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   onDrain(): void {
     try {
-      if (!this.#isOver) this.#inbound?.onDrain();
+      if (!this.isOver) this.#inbound?.onDrain();
     } catch (error) {
       this.end(error);
     }
   }
 
+  /** Decides the call's status, unless it has one. */
+  #conclude(error: EtcdError | undefined): void {
+    if (this.isOver) return;
+    this.#state = "over";
+    this.#onConcluded(error);
+  }
+
   /**
-   * Decides the call's status, so that it is *over*. The service is told in a microtask, because it may be the code
+   * Runs once, when the call leaves the state "open". The service is told in a microtask, because it may be the code
    * that is ending the call right now.
    */
-  #conclude(error: EtcdError | undefined): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #onConcluded(error: EtcdError | undefined): void {
     this.#stopRequests();
     this.memory.abort(error ?? CANCELLED);
     const nowMs = this.#context.clock.now();
@@ -423,12 +448,13 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   check(nowMs: number, isLeaderLost: boolean): void {
     const { stallMs, yieldMs } = this.#context.limits;
     const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
-    const isReceiving = this.#wantsRequests && !this.#isPausedByService && !this.#isWaitingForMemory && !isIdleStream;
+    const isHeldUp = this.#isPausedByService || this.#delivery === "awaitingMemory";
+    const isReceiving = this.#wantsRequests && !isHeldUp && !isIdleStream;
     const blockingMs = this.#updateBlockingTime(nowMs);
 
     if (blockingMs !== undefined && blockingMs >= yieldMs && this.#mayLastForever) {
       this.evict("another call is waiting for the memory that it holds");
-    } else if (this.#isOver) {
+    } else if (this.isOver) {
       if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
     } else if (nowMs - this.#startMs >= this.#admitted.timeoutMs) {
       this.fail(deadlineError());
@@ -442,7 +468,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /** Returns how long another call has been waiting for this call's memory, or undefined if none is waiting. */
   #updateBlockingTime(nowMs: number): number | undefined {
     // If the waiting call is of the same user, `tryMakeWay` frees it by moving this call's bytes to another budget.
-    const shouldMakeWay = !this.#isOver && this.#mayLastForever;
+    const shouldMakeWay = !this.isOver && this.#mayLastForever;
     const blocksOwnUser = shouldMakeWay && !this.memory.tryMakeWay();
 
     if (blocksOwnUser || this.memory.isWanted) {
@@ -458,7 +484,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
    * has read the response. All other calls end by themselves within seconds.
    */
   get #mayLastForever(): boolean {
-    return this.#isOver || this.method.isStream || this.method.waitsForOthers;
+    return this.isOver || this.method.isStream || this.method.waitsForOthers;
   }
 
   /** Ends the call because the port closes. A response that is being sent may still complete. */
@@ -495,7 +521,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const details = { method: this.method.name, address: this.credentials.address, bytes: this.#bufferedBytes };
     this.#context.logger.warn(details, `ended an etcd call, because ${reason}`);
     // etcd's clients reopen a watch whose stream is reset, but give up if it ends with "too many requests".
-    const mustReset = this.method.isStream || this.#isOver || this.#outbox.bytes > 0;
+    const mustReset = this.method.isStream || this.isOver || this.#outbox.bytes > 0;
     if (!mustReset) return this.fail(etcdError("tooManyRequests"));
     this.#conclude(etcdError("tooManyRequests"));
     this.#reset();
@@ -518,8 +544,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /** Frees the call after its link or connection has closed. */
   close(): void {
     if (this.#isClosed) return;
-    this.#isClosed = true;
-    this.#conclude(CANCELLED);
+    const wasOpen = this.#state === "open";
+    this.#state = "closed";
+    if (wasOpen) this.#onConcluded(CANCELLED);
+
     this.#outbox.discard();
     this.#context.slowResponses.delete(this);
     this.#pauseBody(false);
