@@ -394,3 +394,21 @@ test(
     await expect(a.checkLease("write", 7, call)).rejects.toThrow(DENIED);
   }),
 );
+
+test(
+  "a user's check of a lease waits until the users are confirmed, and goes by the newer rights",
+  { tags: "slow" },
+  etcdStory(async ({ replica, runtime }) => {
+    const { user, change, state } = nodeOn(replica(0));
+    const a = await user("a", ["a/"]);
+    await replica(0).write([OpKind.etcdGrant, 7, 600_000, "a"]);
+    await replica(0).write([OpKind.etcdTxn, [], [[StepKind.put, "a/1", "", 7, 0]], []]);
+
+    state.isCurrent = false;
+    const checked = a.checkLease("write", 7, callOf());
+    await runtime.clock.sleep(1000);
+    change("a", { write: ["b/"] });
+    state.isCurrent = true;
+    await expect(checked).rejects.toThrow(DENIED);
+  }),
+);

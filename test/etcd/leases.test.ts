@@ -134,6 +134,39 @@ describe("the Lease service", () => {
     expect(out.sent).toMatchObject([{ id: 1, ttl: 5 }]);
   });
 
+  test("without memory, a keep-alive stream pauses until it has answered every request", async () => {
+    const replies: ((ttlMs: number) => void)[] = [];
+    const query = () => new Promise((resolve) => replies.push(resolve));
+    const stubs = { store: new KvStore(), server: {}, header: () => ({}), query };
+    const out = new RecordedStream<LeaseResponse>();
+    const memory = { ...call.memory, changeBacklog: () => false };
+    const stream = leaseService(stubs as unknown as Replica).leaseKeepAlive(out, callOf({ memory }));
+    for (const id of [1, 2]) stream.onRequest({ id });
+    await new Promise(setImmediate);
+
+    for (const reply of replies) {
+      expect(out.isPaused).toBe(true);
+      reply(5000);
+      await new Promise(setImmediate);
+    }
+    expect([out.sent.length, out.isPaused]).toEqual([2, false]);
+  });
+
+  test("refuses a list of keys that is far larger than its estimate, if there is no memory for it", async () => {
+    const store = new KvStore();
+    const context = { rules: 2, limits: NO_LIMITS };
+    store.apply([OpKind.etcdGrant, 1, 5000, ""], context);
+    for (const key of ["a", "b".repeat(1000)]) {
+      store.apply([OpKind.etcdTxn, [], [[StepKind.put, key, "", 1, 0]], []], context);
+    }
+    const stubs = { runtime: {}, whenReadable: (read) => read(), header: () => ({}), linearize: () => {} };
+    const leases = leaseService({ store, query: () => [5000, 5000], ...stubs } as unknown as Replica);
+    const request = { id: 1, keys: true };
+    expect((await leases.leaseTimeToLive(request, call)).keys).toHaveLength(2);
+    const memory = { ...call.memory, correctResponse: () => false };
+    await expect(leases.leaseTimeToLive(request, callOf({ memory }))).rejects.toThrow("too many requests");
+  });
+
   test("lists many leases and keys in slices, unless the list exceeds the heap", async () => {
     const store = new KvStore();
     const count = 40_000;
