@@ -30,7 +30,7 @@ export interface StorageStats {
   readonly syncs: number;
   /** The number of writes that those syncs made durable. */
   readonly writes: number;
-  /** The most writes that one sync covered. */
+  /** The size of the largest group commit: the most writes that one sync covered. */
   readonly largestGroup: number;
   readonly lastSyncMs: number;
   readonly slowestSyncMs: number;
@@ -66,8 +66,8 @@ export interface RecoveryReport {
 
 /**
  * Storage on a disk, with group commit: a write completes when it is durable, and waiting writes share one sync. A
- * write with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background. If a
- * crash comes first, the log still holds the entries that the snapshot covers.
+ * write does not wait for a snapshot that this server has taken itself, which is saved in the background. If a crash
+ * comes first, the log still holds the entries that the snapshot covers.
  *
  * After a disk failure, all pending and later writes fail with the same DiskFailedError. A full disk fails no write:
  * pending writes resume when there is space.
@@ -96,7 +96,7 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   limitSegments?(bytes: number): void;
   /** @internal Whether a snapshot exists in which no read has found damage. `condemn` does not change the answer. */
   readonly hasIntactSnapshot?: boolean;
-  /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */
+  /** @internal Frees the space of removed snapshots that are kept open so that a transfer to a follower can finish. */
   closeSuperseded?(): Promise<void>;
   /**
    * @internal The index that a snapshot must reach to replace all closed segments. It is null while the rotation that
@@ -133,7 +133,7 @@ export interface ClosedEnd {
 }
 
 /**
- * A record of the log's newest segment that is kept outside the log. A log that has lost that segment looks complete by
+ * A note, kept outside the log, that names its newest segment. A log that has lost that segment looks complete by
  * itself, so recovery compares it with the witness. A node keeps its witnesses in node.json.
  */
 export interface LogWitness {

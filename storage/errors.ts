@@ -5,8 +5,12 @@ import { KvraftError, visible } from "../runtime/index.js";
 
 // ---- damaged, missing or too new files ------------------------------------------------------------------------------
 
-/** In the message of an error about damaged or missing files, the advice begins with this sentence. */
-const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
+/**
+ * In the message of an error about damaged or missing files, the advice begins with this sentence. `withAdvice` finds
+ * the advice by searching for it.
+ */
+const ADVICE_OPENING =
+  "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
 /**
  * Returns an error's advice on how to restore a node that lost data. `folder` is null if none of the log's
@@ -23,12 +27,12 @@ function restoreAdvice(folder: string | null): string {
 
 /**
  * Replaces the advice in an error about damaged or missing files, and returns the error. `advise` gets the usual
- * advice, which is the message from `LOST` on. Any other error stays as it is.
+ * advice, which is the message from `ADVICE_OPENING` on. Any other error stays as it is.
  */
 export function withAdvice(error: unknown, advise: (usual: string) => string): unknown {
   if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
-  const start = message.lastIndexOf(LOST);
+  const start = message.lastIndexOf(ADVICE_OPENING);
   error.message = message.slice(0, start) + visible(advise(message.slice(start)));
   error.stack = stack.replace(message, () => error.message);
   return error;
@@ -61,7 +65,7 @@ export class CorruptLogError extends KvraftError {
   constructor(file: string, offset: number, what: string, options?: { cause?: unknown }) {
     super(
       "CORRUPT_LOG",
-      `${file} is damaged at byte ${offset}: ${what}. ${LOST}. Check the disk, and keep a copy of ${folderOf(file)}. ` +
+      `${file} is damaged at byte ${offset}: ${what}. ${ADVICE_OPENING}. Check the disk, and keep a copy of ${folderOf(file)}. ` +
         restoreAdvice(folderOf(file)),
       options,
     );
@@ -82,7 +86,10 @@ export class MissingLogError extends KvraftError {
     const causes = isAll
       ? ""
       : " Either it was lost, as in an interrupted copy, or its folder was copied before the node had stopped.";
-    super("DATA_LOST", `${file} is missing.${causes} ${LOST}. ${restoreAdvice(isAll ? null : folderOf(file))}`);
+    super(
+      "DATA_LOST",
+      `${file} is missing.${causes} ${ADVICE_OPENING}. ${restoreAdvice(isAll ? null : folderOf(file))}`,
+    );
     this.file = file;
     this.isAll = isAll;
   }
@@ -110,7 +117,7 @@ export class FormatTooNewError extends KvraftError {
 export const NO_INODES = "the file system has no free inodes (df -i); remove files from it, however small";
 
 /** The remedy for each error code that forbids access. */
-const PROHIBITIONS: Readonly<Record<string, string>> = {
+const REMEDIES_FOR_DENIAL: Readonly<Record<string, string>> = {
   EBUSY: "another program, such as a virus scanner or a backup, has the file open; exclude the directory from it",
   EROFS: "the file system is read-only; mount it for writing, or repair it if an error has caused that (dmesg)",
   ERR_ACCESS_DENIED:
@@ -133,14 +140,14 @@ export function noteDiagnosis(error: Error, diagnosis: string): void {
 /** Returns the cause of a file system error and its remedy, if they are known; see directory/diagnosis.ts. */
 export function diagnosisOf(error: unknown): string | undefined {
   const code = (error as NodeJS.ErrnoException | undefined)?.code ?? "";
-  return diagnoses.get(error as object) ?? PROHIBITIONS[code] ?? SHORTAGES[code];
+  return diagnoses.get(error as object) ?? REMEDIES_FOR_DENIAL[code] ?? REMEDIES_FOR_SHORTAGE[code];
 }
 
 /**
  * The remedy for each error code of resource exhaustion. With these codes the operation was refused and no data was
  * harmed.
  */
-const SHORTAGES: Readonly<Record<string, string>> = {
+const REMEDIES_FOR_SHORTAGE: Readonly<Record<string, string>> = {
   ENOSPC: "no space is left; free some",
   EDQUOT: "the disk quota is used up; raise it or free some space",
   EFBIG: "the limit on file sizes (ulimit -f) is reached; raise it",
@@ -195,10 +202,10 @@ export class StorageClosedError extends KvraftError {
 
 /**
  * Whether an operation was refused for lack of a resource, and so can be retried. Like `DiskFullError`, this covers
- * memory and file descriptors as well as disk space, because the storage handles all of `SHORTAGES` alike.
+ * memory and file descriptors as well as disk space, because the storage handles all shortages alike.
  */
 export function isDiskFull(error: unknown): boolean {
-  return error instanceof Error && Object.hasOwn(SHORTAGES, (error as NodeJS.ErrnoException).code ?? "");
+  return error instanceof Error && Object.hasOwn(REMEDIES_FOR_SHORTAGE, (error as NodeJS.ErrnoException).code ?? "");
 }
 
 /** Whether opening a file or directory failed for lack of file descriptors. */

@@ -28,14 +28,14 @@ export class Directory {
   readonly path: string;
   readonly disk: Disk;
   /**
-   * The files that are still in use, but must be replaced and then moved aside: either they are `corrupt`, or they are
-   * readable and hold the state of a diverged replica. It maps each name to its `KEPT_PREFIX`.
+   * The files that are still in use, but must be replaced and then moved aside. It maps each name to its `KEPT_PREFIX`.
+   * A file is here either because its bytes are bad, or because it holds the state of a diverged replica.
    */
   readonly damaged = new Map<string, string>();
   /** The subset of `damaged` whose bytes are bad: a read has failed, or has found a wrong checksum. */
   readonly corrupt = new Set<string>();
   /**
-   * The obsolete files that `remove` has left, because Windows cannot remove a file that another program has open. It
+   * The obsolete files that another program holds open. Windows cannot remove those, so `remove` has left them. It
    * is safe to leave them, because a crash during a compaction leaves the same files, and recovery handles that.
    */
   readonly held = new Set<string>();
@@ -105,7 +105,7 @@ export class Directory {
     if (this.damaged.has(name)) {
       await this.moveAside([name], this.damaged.get(name));
     } else {
-      await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
+      await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(throwUnlessAbsent));
       await this.syncNames();
     }
     this.damaged.delete(name);
@@ -126,7 +126,7 @@ export class Directory {
     const prefix = await this.damagedPrefixFor(names, base);
     for (const name of names) {
       const to = this.pathOf(prefix + name);
-      await this.retryable(() => this.disk.rename(this.pathOf(name), to).catch(ignoreAbsence));
+      await this.retryable(() => this.disk.rename(this.pathOf(name), to).catch(throwUnlessAbsent));
     }
     await this.syncNames();
   }
@@ -155,8 +155,8 @@ export class Directory {
   }
 
   /**
-   * Runs a step that is safe to repeat, and converts resource exhaustion into a DiskFullError so that the caller can
-   * retry.
+   * Runs a step once, and converts resource exhaustion into a DiskFullError, which tells the caller that it may retry.
+   * The step must be safe to repeat.
    */
   async retryable<T>(step: () => Promise<T>, isShortage = isDiskFull): Promise<T> {
     try {
@@ -167,7 +167,7 @@ export class Directory {
   }
 }
 
-function ignoreAbsence(error: unknown): void {
+function throwUnlessAbsent(error: unknown): void {
   if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
 }
 
@@ -222,7 +222,7 @@ export class NewFile {
       await retrying.retry(() => this.#directory.disk.remove(this.#temporary));
     } catch (error) {
       // Either the temporary file was already renamed, or it cannot be removed now and the next start will do so.
-      if (!isDiskFull(error) && !retrying.isInUse(error)) ignoreAbsence(error);
+      if (!isDiskFull(error) && !retrying.isInUse(error)) throwUnlessAbsent(error);
     }
   }
 }

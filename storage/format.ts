@@ -125,7 +125,10 @@ export const ALIGNMENT = 8;
 const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 export const frameBytes = (payloadBytes: number): number => aligned(FRAME_HEADER_BYTES + payloadBytes);
 
-/** Encodes `payloads` as frames to be written at `position` of a segment whose first `syncedEnd` bytes are durable. */
+/**
+ * Encodes `payloads` as frames to be written at `position` of a segment whose first `syncedEnd` bytes are durable. Here
+ * and below, `check` is the function `checksum`, unless a test has replaced it.
+ */
 export function encodeFrames(
   payloads: readonly Uint8Array[],
   location: { position: number; syncedEnd: number; salt: number },

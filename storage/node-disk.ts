@@ -33,7 +33,10 @@ function lockedDirectoryOf(file: string): string | undefined {
  * Like `call`, for a change to a file. It fails if another process has taken over the lock of `lockedDirectory`. A
  * running node rarely sees that failure, because file-watch.ts delays its writes while a lock is lost.
  */
-function change<T = void>(lockedDirectory: string | undefined, start: (callback: Callback<T>) => void): Promise<T> {
+function callUnlessTakenOver<T = void>(
+  lockedDirectory: string | undefined,
+  start: (callback: Callback<T>) => void,
+): Promise<T> {
   if (lockedDirectory === undefined || !isTakenOver(lockedDirectory)) return call(start);
   const error = new Error("the directory's lock was removed while this process was blocked");
   noteDiagnosis(error, "another process may have opened the directory; stop that process");
@@ -111,7 +114,10 @@ class NodeFile implements DiskFile {
     this.#preallocating = this.#writeZeros(stepBytes).finally(() => (this.#preallocating = null));
   }
 
-  /** Writes zeros through a separate descriptor, because Linux reports a writeback error only once per descriptor. */
+  /**
+   * Writes zeros through a separate descriptor. Linux reports a writeback error only once per descriptor, so on a
+   * shared one the zeros could receive the error of a real write, which would then seem to have succeeded.
+   */
   async #writeZeros(bytes: number): Promise<void> {
     try {
       this.#zerosFd ??= await call<number>((callback) => fs.open(`/proc/self/fd/${this.#fd}`, ZERO_FLAGS, callback));
@@ -121,7 +127,7 @@ class NodeFile implements DiskFile {
     }
     const fd = this.#zerosFd;
     try {
-      this.#allocatedEnd += await change<number>(this.#lockedDirectory, (callback) =>
+      this.#allocatedEnd += await callUnlessTakenOver<number>(this.#lockedDirectory, (callback) =>
         fs.write(fd, ZEROS, 0, bytes, this.#allocatedEnd, callback),
       );
     } catch (error) {
@@ -142,7 +148,8 @@ class NodeFile implements DiskFile {
   }
 
   /**
-   * Whether the file has the length to which this process has preallocated it. It is true if that length is unknown.
+   * Whether the file still has the length that this process has given it. If not, another process has written to it. It
+   * is true if that length is unknown, as before the first write or after preallocation has stopped.
    */
   async hasOwnLength(): Promise<boolean> {
     await this.#preallocating;
@@ -167,7 +174,9 @@ class NodeFile implements DiskFile {
   }
 
   write(bytes: Uint8Array, position: number): Promise<number> {
-    return change(this.#lockedDirectory, (callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
+    return callUnlessTakenOver(this.#lockedDirectory, (callback) =>
+      fs.write(this.#fd, bytes, 0, bytes.length, position, callback),
+    );
   }
 
   /**
@@ -181,7 +190,7 @@ class NodeFile implements DiskFile {
   async truncate(size: number): Promise<void> {
     await this.#preallocating;
     this.#allocatedEnd = -1;
-    await change(this.#lockedDirectory, (callback) => fs.ftruncate(this.#fd, size, callback));
+    await callUnlessTakenOver(this.#lockedDirectory, (callback) => fs.ftruncate(this.#fd, size, callback));
   }
 
   /**
@@ -198,7 +207,7 @@ class NodeFile implements DiskFile {
 
 function openFile(path: string, mode: keyof typeof FLAGS, extraFlags = 0): Promise<number> {
   const open = (callback: Callback<number>): void => fs.open(path, FLAGS[mode] | extraFlags, 0o600, callback);
-  return mode === "create" ? change(lockedDirectoryOf(path), open) : call(open);
+  return mode === "create" ? callUnlessTakenOver(lockedDirectoryOf(path), open) : call(open);
 }
 
 async function stampOf(path: string): Promise<FileStamp | null> {
@@ -287,12 +296,14 @@ class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return retrying.retry(() => change(lockedDirectoryOf(to), (callback) => fs.rename(from, to, callback)));
+    return retrying.retry(() =>
+      callUnlessTakenOver(lockedDirectoryOf(to), (callback) => fs.rename(from, to, callback)),
+    );
   }
 
   /** Tries only once, because the caller knows whether to wait for a file that is in use; see files.ts. */
   remove(path: string): Promise<void> {
-    return change(lockedDirectoryOf(path), (callback) => fs.unlink(path, callback));
+    return callUnlessTakenOver(lockedDirectoryOf(path), (callback) => fs.unlink(path, callback));
   }
 
   async syncDirectory(path: string): Promise<void> {
@@ -317,7 +328,9 @@ class NodeDisk implements Disk {
 /** The real file system. */
 export const nodeDisk: Disk = new NodeDisk();
 
-/** The disk for root in another user's directory. It gives each new file and directory to that user. */
+/**
+ * The disk for a superuser's process in another user's directory. It gives each new file and directory to that user.
+ */
 class InheritingDisk extends NodeDisk {
   readonly #extraFlags: number;
 

@@ -152,7 +152,8 @@ async function recover(
 
   // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await removeObsolete(directory, found);
-  // Leftovers are segments before a break in the log that the snapshot covers. They are renamed, not deleted.
+  // Leftovers are segments that lie before a break in the log, and whose entries the snapshot covers. They are renamed,
+  // not deleted.
   const setAside = found.leftovers.map(segmentName);
   if (setAside.length > 0) await directory.moveAside(setAside, KEPT_PREFIX.leftover);
 
@@ -185,6 +186,7 @@ async function recover(
       cut,
       removed,
       lostSnapshot: log.awaited === "never came",
+      // This field is deprecated, and always false.
       finishedSnapshot: false,
       ...(setAside.length > 0 && { setAside }),
     },
@@ -233,7 +235,8 @@ async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment
 
 /** Removes temporary files, superseded snapshots and files in the old format. */
 async function removeObsolete(directory: Directory, { names, oldSegments, snapshots }: Survey): Promise<string[]> {
-  // Mark the unreadable snapshots, so that `remove` moves them aside as evidence instead of deleting them.
+  // `remove` deletes no file that is listed in `damaged`, but keeps it as evidence. List the unreadable snapshots
+  // there, with the prefix for any file that has failed a read.
   for (const { name, problem } of snapshots) if (problem !== null) directory.damaged.set(name, KEPT_PREFIX.scrub);
 
   // Sync the directory before removing files, because a rename by the previous process may not be durable yet.

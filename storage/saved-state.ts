@@ -9,8 +9,9 @@
 
 import { decode, encode, isBytes } from "../runtime/index.js";
 
-/** A shorter array is encoded with the rest of the state. MessagePack's header of a longer one has 3 or 5 bytes. */
-const MIN_LENGTH = 16;
+/** An array with at least this many elements is long. Any other is encoded with the rest of the state. */
+const MIN_LONG_ARRAY = 16;
+/** Returns the size of MessagePack's header for a long array. */
 const headerBytes = (length: number): number => (length < 65_536 ? 3 : 5);
 
 /**
@@ -39,8 +40,8 @@ function isSame(value: unknown, copy: unknown): boolean {
       if (key !== pairs[at] || !isSame((value as Record<string, unknown>)[key], pairs[at + 1])) return false;
       at += 2;
     }
-    // The value must still be a plain object. Testing its prototype, and not its constructor, would triple the time of
-    // a comparison.
+    // The value must still be a plain object. This tests its constructor, because `isPlain` would triple the time of a
+    // comparison.
     return at === pairs.length && value.constructor === Object;
   }
   if (Array.isArray(copy)) {
@@ -75,7 +76,7 @@ export class SavedState {
 
       let size = 0;
       for (const [field, value] of Object.entries(rest ?? {})) {
-        if (!Array.isArray(value) || value.length < MIN_LENGTH) continue;
+        if (!Array.isArray(value) || value.length < MIN_LONG_ARRAY) continue;
         const previousElements = (previous && previous.#arrays.get(field)) ?? [];
         const elements = elementsOf(value, previousElements);
         this.#arrays.set(field, elements);

@@ -116,9 +116,9 @@ export class WalStorage implements DurableStorage {
     this.#entrySizes.note(wholeOf(state));
 
     this.#spaceWaits = new Pauses(runtime.clock);
-    this.#sealTimer = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#sealIfIdle());
+    this.#sealTimer = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#tidyLogIfIdle());
     if (!this.#wal.isSealed) this.#sealTimer.touch();
-    this.#removalRetryTimer = new IdleTimer(runtime.clock, HELD_RETRY_MS, () => this.#cleanUpInBackground());
+    this.#removalRetryTimer = new IdleTimer(runtime.clock, HELD_RETRY_MS, () => this.#queueCleanupInBackground());
     if (this.#directory.held.size > 0) this.#removalRetryTimer.touch();
 
     this.#directory.onDamage = (error) => {
@@ -175,7 +175,7 @@ export class WalStorage implements DurableStorage {
 
     // A segment that was closed after the snapshot was saved may still exist, although the snapshot covers it. The
     // scrub would skip that segment, but the next start would read it. So remove it first.
-    await this.#cleanUp().catch((error: unknown) => this.#fail(error));
+    await this.#queueCleanup().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
 
@@ -194,9 +194,9 @@ export class WalStorage implements DurableStorage {
     this.#wal.endRetention();
     // The write loop does the rotation. Wake it if it waits for space, or start it if it is idle.
     this.#spaceWaits.endAll();
-    this.#sealIfIdle();
+    this.#tidyLogIfIdle();
     // The snapshot may already cover the segments that were kept only for those followers.
-    this.#cleanUpInBackground();
+    this.#queueCleanupInBackground();
   }
 
   limitSegments(bytes: number): void {
@@ -212,6 +212,7 @@ export class WalStorage implements DurableStorage {
     return newest !== null && !this.#directory.corrupt.has(snapshotName(newest.index));
   }
 
+  /** The highest index in the closed segments, or null while `shrink` waits for the active one to be closed too. */
   get closedIndex(): number | null {
     return this.#isShrinking ? null : this.#wal.active.start;
   }
@@ -273,7 +274,7 @@ export class WalStorage implements DurableStorage {
         this.#group = [];
         this.#setHealth({ state: "full", error });
         if (!(await this.#waitForSpace())) return this.#rejectPending(error);
-        await this.#cleanUp();
+        await this.#queueCleanup();
         continue;
       }
 
@@ -310,9 +311,10 @@ export class WalStorage implements DurableStorage {
 
   /**
    * Begins a new segment if `shrink` has asked for one, and seals the log. A seal is an empty record, which proves that
-   * the records before it were durable. This method does nothing while writes are in progress.
+   * the records before it were durable. This method does nothing while writes are in progress. The writes that arrive
+   * meanwhile wait in the queue, so the write loop runs afterwards.
    */
-  #sealIfIdle(): void {
+  #tidyLogIfIdle(): void {
     if (this.#writing !== null || this.#closing !== null || this.#health.state !== "ok") return;
     this.#writing = this.#rotateIfShrinkingAndSeal().then(() => this.#writeAll());
   }
@@ -334,7 +336,7 @@ export class WalStorage implements DurableStorage {
     this.#isShrinking = false;
     // The closed segment may have grown since `shrink`.
     this.#wal.endRetention();
-    await this.#cleanUp();
+    await this.#queueCleanup();
   }
 
   async #writeGroup(): Promise<void> {
@@ -400,7 +402,7 @@ export class WalStorage implements DurableStorage {
     // segment begins, would not include the snapshot yet.
     await this.#wal.append([encodeArrival()]);
     this.#wal.note(writes);
-    await this.#compact();
+    await this.#afterSnapshotSaved();
     this.#loggedIntent = null;
   }
 
@@ -460,7 +462,7 @@ export class WalStorage implements DurableStorage {
           continue;
         }
         if (this.#nextSnapshot === snapshot) this.#nextSnapshot = null;
-        await this.#compact();
+        await this.#afterSnapshotSaved();
       }
     } catch (error) {
       this.#fail(error);
@@ -470,27 +472,28 @@ export class WalStorage implements DurableStorage {
   }
 
   /** Removes the files that a newly saved snapshot supersedes, and schedules a rotation if that is worthwhile. */
-  async #compact(): Promise<void> {
+  async #afterSnapshotSaved(): Promise<void> {
     this.#rotateSoon ||= this.#wal.active.bytes >= this.#limits.segmentBytes * ROTATE_FRACTION;
-    await this.#cleanUp();
+    await this.#queueCleanup();
   }
 
   /**
    * Serializes cleanups, because the write loop and the snapshot saver both start them, and each removes the oldest
    * files.
    */
-  #cleanUp(): Promise<void> {
-    this.#cleaning = this.#cleaning.then(() => this.#removeReplaced());
+  #queueCleanup(): Promise<void> {
+    this.#cleaning = this.#cleaning.then(() => this.#cleanUpNow());
     return this.#cleaning;
   }
 
-  #cleanUpInBackground(): void {
+  #queueCleanupInBackground(): void {
     if (this.#closing === null && this.#health.state !== "failed") {
-      this.#cleanUp().catch((error: unknown) => this.#fail(error));
+      this.#queueCleanup().catch((error: unknown) => this.#fail(error));
     }
   }
 
-  async #removeReplaced(): Promise<void> {
+  /** Removes the obsolete files: those left by earlier attempts, superseded snapshots, and covered segments. */
+  async #cleanUpNow(): Promise<void> {
     const { held } = this.#directory;
     try {
       if (this.#health.state === "full" || this.#directory.damaged.size > 0) this.#wal.endRetention();

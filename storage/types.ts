@@ -53,15 +53,15 @@ export interface StorageWrite {
    * Whether the snapshot comes from another server, so that the stored entries do not cover it. The write then
    * completes only when the snapshot is durable too.
    *
-   * A local snapshot may be lost in a crash, which loses no data. It may also overtake queued writes on its way to the
-   * disk, if those writes change no entry that it covers.
+   * A local snapshot may be lost in a crash, which loses no data. It may also reach the disk before earlier writes that
+   * change no entry that it covers. The writes still complete in order.
    */
   readonly isForeign: boolean;
   /** If not 0, the entries from this index on are truncated. */
   readonly cutFrom: number;
   /**
    * The index of `rows[0]`. Each row replaces the entry at its index; undefined leaves it unchanged. The log may have
-   * holes.
+   * holes, because a Paxos acceptor can vote for indices in any order.
    */
   readonly firstIndex: number;
   readonly rows: readonly (Row | Packed | undefined)[];
@@ -115,7 +115,7 @@ export interface PagingOptions {
   readonly memoryBytes: number;
   /** @internal Called at intervals while the log is read. Its error fails the opening, and changes no file. */
   readonly checkHeap?: (() => void) | undefined;
-  /** Whether `load` may return a larger snapshot that is only in its file. */
+  /** Whether a snapshot of more than `memoryBytes` may stay in its file, instead of being read into memory. */
   readonly streamsSnapshot: boolean;
   /**
    * Whether this row's payload, which is its last field, may stay on disk. `load` then returns a placeholder there, a
@@ -154,7 +154,7 @@ export function withWrite(inner: Storage, write: Storage["write"]): Storage {
 
 /**
  * Computes the CRC-32 of `bytes`, continuing from `seed`. It is injectable so that tests can show what fails without
- * it.
+ * checksums.
  */
 export type Checksum = (bytes: Uint8Array, seed: number) => number;
 

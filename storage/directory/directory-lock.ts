@@ -80,13 +80,14 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
       // Look for another owner. Both steps throw if they find one that is alive.
       const others = (await fs.readdir(path)).filter((other) => !other.startsWith(name));
       const hasDoubtfulLocks = await probe(directory, prefix, others);
-      if (hasDoubtfulLocks) await removeSilentLocks(path, accepts, onWait);
+      if (hasDoubtfulLocks) await removeSilentLocks(path, acceptsConnection, onWait);
 
       // The other locks are stale. Remove them, with the records, questions and answers beside them.
       for (const other of others) {
         if (LOCK_NAME.test(other) || BESIDE_LOCK.test(other)) await removeName(`${path}/${other}`);
       }
     } catch (error) {
+      // `diagnose` examines the file system, and records the error's cause, which later messages quote.
       await diagnose(error as Error);
       await release();
       throw isDiskFull(error) ? new DiskFullError(directory, error, "then start again") : error;
@@ -195,7 +196,13 @@ async function probe(directory: string, prefix: string, names: readonly string[]
 }
 
 /** Whether the socket of a doubtful lock, in any directory, accepts a connection. An error counts as a refusal. */
-async function accepts({ directory, name }: { readonly directory: string; readonly name: string }): Promise<boolean> {
+async function acceptsConnection({
+  directory,
+  name,
+}: {
+  readonly directory: string;
+  readonly name: string;
+}): Promise<boolean> {
   const { prefix, close } = await socketAddressesIn(directory);
   return isAlive(prefix + name)
     .catch(() => false)
@@ -226,8 +233,8 @@ function isAlive(path: string): Promise<boolean> {
 
 /**
  * Checks that no process holds the lock, without taking it. It changes the directory only if it finds a doubtful lock:
- * it then writes a question for the owner, and removes the lock if no answer comes. On a full or read-only disk it
- * skips those two steps.
+ * it then writes a question for the owner, and removes the lock if no answer comes. If those two steps fail, as on a
+ * full or read-only disk, the directory counts as unlocked.
  * @throws DirectoryLockedError if a running process holds the lock
  */
 export async function checkUnlocked(directory: string, onWait?: OnWait): Promise<void> {
@@ -235,7 +242,7 @@ export async function checkUnlocked(directory: string, onWait?: OnWait): Promise
   const { prefix, close } = await socketAddressesIn(path);
   try {
     if (!(await probe(directory, prefix, await fs.readdir(path)))) return;
-    await removeSilentLocks(path, accepts, onWait).catch((error: unknown) => {
+    await removeSilentLocks(path, acceptsConnection, onWait).catch((error: unknown) => {
       if (error instanceof DirectoryLockedError) throw error;
     });
   } finally {

@@ -13,10 +13,10 @@
 //
 // While something is wrong, the watch delays operations:
 //
-//   an operation on names,    waits while a segment or a lock is missing. It would otherwise fail the storage for good,
-//   such as a rename          or change the files of whatever has taken their place.
-//   a write to a segment      waits while a lock is lost, because another process may have opened the directory. After
-//   or a snapshot             a pause of the process, a write to a segment also waits for a check of the locks.
+// - An operation on a path, such as a rename, waits while a segment or a lock is missing. It would otherwise fail the
+//   storage for good, or change the files of whatever has taken their place.
+// - A write to a segment or a snapshot waits while a lock is lost, because another process may have opened the
+//   directory. After a pause of the process, a write to a segment also waits for a check of the locks.
 //
 // The watch takes a lost lock again, unless another process has written meanwhile, even one that has since exited. A
 // new data file, a changed length or a changed last record counts as such a write. A deleted snapshot does not.
@@ -137,7 +137,10 @@ export class FileWatch {
     this.#checkedAtMs = this.#clock.now();
   }
 
-  /** Updates `error`. A check that fails proves nothing, and so changes nothing. */
+  /**
+   * Updates `error`. On the real file system, it first tries to take the lost locks again. A check that fails proves
+   * nothing, and leaves `error` as it is.
+   */
   async check(): Promise<void> {
     const missing = await (this.inventory ? this.relock() : this.findMissing());
     if (missing === null) {
@@ -413,7 +416,7 @@ export class FileWatch {
         });
 
     const close = async (): Promise<void> => {
-      // `#forget` has already dropped the file from the set if this node has removed or replaced it.
+      // `#stopWatching` has already dropped the file from the set if this node has removed or replaced it.
       const wasWatched = this.#openFiles.delete(open);
       const isIntact = await samples.areIntact().catch(() => true);
       await file.close();
@@ -438,7 +441,7 @@ export class FileWatch {
    * Renames a file, and follows it if it is open: a new segment is open under a temporary name before it gets its own.
    */
   async #rename(from: string, to: string): Promise<void> {
-    this.#forget(to);
+    this.#stopWatching(to);
     const rename = (): Promise<void> => this.#inner.rename(from, to);
     // An inventory runs the rename itself, because it must inspect the file first. Without one, rename directly.
     await (this.inventory?.move(from, to, isSegment(to), rename) ?? rename());
@@ -446,12 +449,12 @@ export class FileWatch {
   }
 
   async #remove(path: string): Promise<void> {
-    this.#forget(path);
+    this.#stopWatching(path);
     await this.#inner.remove(path);
     this.inventory?.forget(path);
   }
 
-  #forget(path: string): void {
+  #stopWatching(path: string): void {
     for (const open of this.#openFiles) if (open.path === path) this.#openFiles.delete(open);
   }
 }

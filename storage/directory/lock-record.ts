@@ -67,7 +67,7 @@ const ELSEWHERE =
  */
 export const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
 
-/** The records of the locks that this thread holds, by the paths of their directories. */
+/** The records of the locks that this module has taken, by the paths of their directories. */
 const records = new Map<string, Set<LockRecord>>();
 
 /**
@@ -92,9 +92,9 @@ export class LockRecord {
   readonly #directory: string;
   /** The directory's path with and without symbolic links. */
   readonly #paths: string[];
-  readonly #lock: string;
-  readonly #record: string;
-  readonly #content: string;
+  readonly #lockName: string;
+  readonly #recordName: string;
+  readonly #recordContent: string;
   /** A full disk can prevent the record, and its absence then says nothing about a contender. */
   #hasWrittenRecord = false;
   /** A full disk can also leave the record empty, and a contender behind another mount would then not ask. */
@@ -110,10 +110,10 @@ export class LockRecord {
   constructor(directory: string, lock: string) {
     this.#directory = directory;
     this.#paths = [directory];
-    this.#lock = lock;
+    this.#lockName = lock;
     const { kernel, mount } = placeOf(directory);
-    this.#record = `${lock}.on-${kernel}`;
-    this.#content = formatMount(mount);
+    this.#recordName = `${lock}.on-${kernel}`;
+    this.#recordContent = formatMount(mount);
     this.#checkedAt = this.#now();
     this.#writeRecord();
   }
@@ -140,7 +140,7 @@ export class LockRecord {
       records.get(path)?.delete(this);
       if (records.get(path)?.size === 0) records.delete(path);
     }
-    const names = (await namesIn(this.#directory)).filter((name) => name.startsWith(`${this.#lock}.`));
+    const names = (await namesIn(this.#directory)).filter((name) => name.startsWith(`${this.#lockName}.`));
     await removeAll(names.map((name) => join(this.#directory, name)));
   }
 
@@ -153,12 +153,15 @@ export class LockRecord {
     return Math.max(monotonicMs - this.#checkedAt.monotonicMs, wallMs - this.#checkedAt.wallMs);
   }
 
-  /** The next check does not wait for this one, which may be queued behind the program's jobs in the thread pool. */
+  /**
+   * Polls every `POLL_MS`. The polls may overlap: if one is stuck behind other work in Node's thread pool, a later one
+   * must still start, notice that a check is overdue, and answer synchronously.
+   */
   #schedule(): void {
     if (this.#state !== "held") return;
     this.#timer = this.#runtime.clock.setTimeout(() => {
       void this.#poll();
-      if (!this.#hasWrittenContent) void this.#fillRecord();
+      if (!this.#hasWrittenContent) void this.#retryRecordContent();
       this.#schedule();
     }, POLL_MS);
   }
@@ -168,10 +171,12 @@ export class LockRecord {
     if (this.#msSinceCheck() >= OVERDUE_MS) return this.#answerAndCheck();
     const beganAt = this.#now();
     const names = await namesIn(this.#directory);
-    const isQuiet = names.includes(this.#lock) && names.includes(this.#record) && this.#questionsIn(names).length === 0;
+    const isQuiet =
+      names.includes(this.#lockName) && names.includes(this.#recordName) && this.#questionsIn(names).length === 0;
     if (!isQuiet) {
       this.#answerAndCheck();
     } else if (beganAt.monotonicMs > this.#checkedAt.monotonicMs) {
+      // A later check may have finished first, and its time must not be replaced by this older one.
       this.#checkedAt = beganAt;
     }
   }
@@ -186,9 +191,9 @@ export class LockRecord {
     try {
       for (const question of this.#questionsIn(readdirSync(this.#directory))) this.#reply(question);
       const names = readdirSync(this.#directory);
-      if (!names.includes(this.#lock)) {
+      if (!names.includes(this.#lockName)) {
         this.#onLockGone();
-      } else if (!names.includes(this.#record)) {
+      } else if (!names.includes(this.#recordName)) {
         this.#onRecordGone();
       }
     } catch (error) {
@@ -201,9 +206,9 @@ export class LockRecord {
 
   /** Unlike a listing, this needs no file descriptor. */
   #checkWithoutListing(): void {
-    if (isMissing(join(this.#directory, this.#lock))) {
+    if (isMissing(join(this.#directory, this.#lockName))) {
       this.#onLockGone();
-    } else if (isMissing(join(this.#directory, this.#record))) {
+    } else if (isMissing(join(this.#directory, this.#recordName))) {
       this.#onRecordGone();
     }
   }
@@ -224,21 +229,23 @@ export class LockRecord {
     this.#state = this.#wasPausedForLong() ? "taken over" : "ended";
   }
 
-  /** A contender outside a sandbox cannot see the socket, and so removes only the record. */
+  /**
+   * After a long pause, a missing record alone means a takeover: a sandbox may hide this owner's socket from a
+   * contender, which can then remove only the record. In any other case, the record is just written again.
+   */
   #onRecordGone(): void {
     if (!this.#hasWrittenRecord || !this.#wasPausedForLong()) return this.#writeRecord();
     this.#state = "taken over";
     try {
-      // Remove the socket's file too. A process that serves its store to other processes (server/shared/) tries to get
-      // a new lock only if that file is missing.
-      unlinkSync(join(this.#directory, this.#lock));
+      // Remove the socket's file too, because server/shared/ tries to get a new lock only if that file is missing.
+      unlinkSync(join(this.#directory, this.#lockName));
     } catch {
       // The state alone stops the writes.
     }
   }
 
   #questionsIn(names: readonly string[]): string[] {
-    return names.filter((name) => name.startsWith(`${this.#lock}.ask-`));
+    return names.filter((name) => name.startsWith(`${this.#lockName}.ask-`));
   }
 
   #reply(question: string): void {
@@ -250,9 +257,9 @@ export class LockRecord {
   }
 
   #writeRecord(): void {
-    const file = join(this.#directory, this.#record);
+    const file = join(this.#directory, this.#recordName);
     try {
-      create(file, this.#content);
+      create(file, this.#recordContent);
       this.#hasWrittenContent = true;
     } catch {
       // A full disk must not prevent a start. The next check tries again.
@@ -262,9 +269,11 @@ export class LockRecord {
   }
 
   /** It never creates the file, because a missing record may be the only sign of a takeover. */
-  async #fillRecord(): Promise<void> {
+  async #retryRecordContent(): Promise<void> {
     try {
-      await fs.writeFile(join(this.#directory, this.#record), this.#content, { flag: constants.O_WRONLY | PLAIN_FILE });
+      await fs.writeFile(join(this.#directory, this.#recordName), this.#recordContent, {
+        flag: constants.O_WRONLY | PLAIN_FILE,
+      });
       this.#hasWrittenContent = true;
     } catch {
       // The next check tries again.
@@ -299,7 +308,7 @@ export async function doubtfulLocksIn(directory: string, names: readonly string[
   return locks;
 }
 
-/** Resolves to null if the record is unreadable, as another user's is. */
+/** Resolves to null if the record is unreadable, as another user's is. A record that has vanished counts as empty. */
 function readRecord(file: string): Promise<string | null> {
   const flag = constants.O_RDONLY | PLAIN_FILE;
   return fs.readFile(file, { encoding: "utf8", flag }).catch((error: unknown) => (isAbsence(error) ? "" : null));
@@ -461,7 +470,7 @@ function create(file: string, content = ""): void {
   try {
     writeFileSync(file, content, { flag: "wx", mode: 0o600 });
   } catch (error) {
-    // A full disk may have room for the file, but not for its content.
+    // A full disk may have room for the file, but not for its content. The empty file stays, so it needs its owner too.
     if ((error as NodeJS.ErrnoException).syscall === "write") inheritOwner(file);
     throw error;
   }

@@ -28,7 +28,8 @@ export interface Place {
   readonly mount: Mount | undefined;
 }
 
-const WITHOUT_BOOT_ID = "linux-";
+/** `Place.kernel` is `linux-<boot id>` on Linux, so it has this value if the boot id cannot be read. */
+const UNIDENTIFIED_KERNEL = "linux-";
 const UNKNOWN_MOUNT: Mount = { device: "", type: "", host: "" };
 /** Only one kernel at a time mounts these file systems. */
 const LOCAL_TYPES: ReadonlySet<string> = new Set(["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs"]);
@@ -40,7 +41,7 @@ const TYPES_THAT_SHOW_SOCKETS: ReadonlySet<string> = new Set([...LOCAL_TYPES, "t
 
 /** Whether the owner of a lock that accepts no connection may still be alive. */
 export function mustAsk(owner: Place, contender: Place, hasSocket: boolean): boolean {
-  const isSameBoot = owner.kernel === contender.kernel && owner.kernel !== WITHOUT_BOOT_ID;
+  const isSameBoot = owner.kernel === contender.kernel && owner.kernel !== UNIDENTIFIED_KERNEL;
   const theirs = owner.mount;
   const ours = contender.mount;
 
@@ -68,7 +69,7 @@ export function placeOf(directory: string): Place {
 function mountOf(directory: string): Mount {
   try {
     const { dev } = statSync(directory, { bigint: true });
-    // `statfs` cannot tell the type, because 9p passes on that of its server.
+    // The `statfs` call would be simpler, but for a shared folder (9p) it reports the type of the host's file system.
     const type = mountTypeIn(readOrEmpty("/proc/self/mountinfo"), realpathSync(directory), dev);
     // `mustAsk` uses the host only with a known type, so do not read it otherwise. The type is unknown under Deno
     // without access to /proc, and there `hostname()` would prompt the user for a permission.
@@ -79,8 +80,13 @@ function mountOf(directory: string): Mount {
 }
 
 /**
- * Matches a mount's device numbers, mount point and type. Only U+0020 separates fields. The kernel does not escape
- * other spaces and line separators in a path, at which `\S` and `.` would stop.
+ * Matches a line of /proc/self/mountinfo, and captures the three marked fields:
+ *
+ *     36 35 8:1 / /mnt/data rw,noatime shared:1 - ext4 /dev/sda1 rw
+ *           ^^^   ^^^^^^^^^                       ^^^^
+ *        device   mount point                     type
+ *
+ * A field is `[^ ]+` and not `\S+`, because a path may hold Unicode spaces, which the kernel does not escape.
  */
 const MOUNTINFO_LINE = /^\d+ \d+ ([^ ]+) [^ ]+ ([^ ]+) (?:[^ ]+ )+?- ([^ ]+)/;
 
@@ -95,7 +101,8 @@ export function mountTypeIn(mountinfo: string, path: string, device: bigint): st
     .filter(({ point }) => point === "/" || `${path}/`.startsWith(`${point}/`))
     .sort((a, b) => a.point.length - b.point.length);
 
-  // The innermost mount may be hidden by a later one above it, so the device decides.
+  // The longest mount point need not be the visible one: a later mount on /a hides an earlier one on /a/b. So take the
+  // longest that has the path's device.
   const mount = enclosing.findLast(({ numbers }) => numbers === majorAndMinor(device));
   if (mount !== undefined) return mount.type;
 

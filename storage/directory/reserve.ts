@@ -19,7 +19,10 @@ import { DiskFullError, isDiskFull } from "../errors.js";
  */
 const NAME = "_reserve";
 const SEGMENT = /^wal-/;
-/** Matches the snapshots that this node takes itself. One from another node has no counter in its temporary name. */
+/**
+ * Matches the temporary file of a snapshot that this node takes itself, such as `snapshot-0042.data-3.tmp`. The counter
+ * (`-3`) tells it from a snapshot that another node sends, which would be `snapshot-0042.data.tmp`.
+ */
 const OWN_SNAPSHOT = /^snapshot-.*-\d+\.tmp$/;
 const CHUNK_BYTES = 256 << 10;
 /** File systems free whole blocks, and a write may need some more for metadata. */
@@ -45,8 +48,8 @@ export class Reserve {
   #file: DiskFile | undefined;
   /** Incrementing this cancels each running `fill`, which would compete with a write for the free space. */
   #fillGeneration = 0;
-  /** The bytes that unfinished snapshots have written, and so no longer need. */
-  #snapshotBytes = 0;
+  /** The bytes that this node's unfinished snapshots have written so far. The reserve need not hold that space too. */
+  #unfinishedSnapshotBytes = 0;
   /**
    * The appends in flight that must leave space for a snapshot (`logFloor`), and the writes to other files that are
    * drawing. The two kinds exclude each other, or a log could take the space that was just drawn for a snapshot.
@@ -68,7 +71,7 @@ export class Reserve {
       read: (path) => inner.read(path),
       open: async (path, mode) => {
         const file = await this.#withRoom(() => inner.open(path, mode));
-        return mode === "read" ? file : this.#guarded(file, path, mode === "existing");
+        return mode === "read" ? file : this.#wrapWithDraws(file, path, mode === "existing");
       },
       rename: (from, to) => this.#withRoom(() => inner.rename(from, to)),
       remove: (path) => this.#withRoom(() => inner.remove(path)),
@@ -80,7 +83,7 @@ export class Reserve {
 
   /** The space that the reserve and this node's unfinished snapshots take together. */
   get heldBytes(): number {
-    return this.bytes + this.#snapshotBytes;
+    return this.bytes + this.#unfinishedSnapshotBytes;
   }
 
   /** Finds the reserve of an earlier run. One that is missing or cannot be opened counts as empty. */
@@ -172,17 +175,17 @@ export class Reserve {
   }
 
   /** Wraps a file, so that its writes draw from the reserve when they find no space. */
-  #guarded(file: DiskFile, path: string, isExisting: boolean): DiskFile {
+  #wrapWithDraws(file: DiskFile, path: string, isExisting: boolean): DiskFile {
     const name = path.slice(path.lastIndexOf("/") + 1);
     // Appends to a segment must leave `logFloor` to the reserve. A new segment is exempt until its first sync, because
     // freeing a log needs a new segment.
     let obeysLogFloor = isExisting && SEGMENT.test(name);
     const isOwnSnapshot = OWN_SNAPSHOT.test(name);
 
-    // This file's share of `#snapshotBytes`, which is the sum over all unfinished snapshots.
+    // This file's share of `#unfinishedSnapshotBytes`, which is the sum over all unfinished snapshots.
     let share = 0;
     const setShare = (bytes: number): void => {
-      this.#snapshotBytes += bytes - share;
+      this.#unfinishedSnapshotBytes += bytes - share;
       share = bytes;
     };
 
@@ -227,7 +230,7 @@ export class Reserve {
 
   /** Runs an append to a segment, which must leave the space that the next snapshots still need. */
   #append(step: () => Promise<number>, path: string, bytes: number): Promise<number> {
-    const floor = (): number => Math.max(0, this.logFloor(path, bytes) - this.#snapshotBytes);
+    const floor = (): number => Math.max(0, this.logFloor(path, bytes) - this.#unfinishedSnapshotBytes);
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
     if (floor() === 0) return append();

@@ -56,14 +56,14 @@ export class LogReader {
     this.#extents = new ChunkedArray(snapshotIndex);
   }
 
-  /** Records that `written` holds the entries of these writes. */
-  note(written: Extent, writes: readonly StorageWrite[]): void {
+  /** Records where the entries of `writes` lie on disk: in the records that have just been `appended`. */
+  note(appended: Extent, writes: readonly StorageWrite[]): void {
     let extent = this.#newest;
-    const isAdjacent = extent?.sequence === written.sequence && extent.end === written.start;
+    const isAdjacent = extent?.sequence === appended.sequence && extent.end === appended.start;
     if (extent !== null && isAdjacent && extent.end - extent.start < EXTENT_BYTES) {
-      extent.end = written.end;
+      extent.end = appended.end;
     } else {
-      extent = this.#newest = written;
+      extent = this.#newest = appended;
     }
 
     // A snapshot from another server (`isForeign`) replaces the entries that it covers.

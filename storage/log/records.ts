@@ -46,14 +46,14 @@ export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =
 export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
 
 /**
- * Encodes an empty record, which confirms that the snapshot that the previous record depends on is durable. From then
- * on, a missing snapshot is corruption.
+ * Encodes an arrival record, which confirms that the snapshot that the previous record needs has reached the disk. From
+ * then on, a missing snapshot is corruption. It is an empty record: it needs no snapshot, and has no changes.
  */
 export const encodeArrival = (): Uint8Array => encode([0], "record");
 
 /**
- * Encodes a seal, which is appended to an idle log because its frame proves that all earlier records were durable. An
- * empty record serves both purposes, so a seal and an arrival have the same bytes.
+ * Encodes a seal, the empty record that is appended to an idle log. Each record's frame stores how much of the file was
+ * durable before it, so a seal proves that the last real write was complete. It has the same bytes as an arrival.
  */
 export const encodeSeal = encodeArrival;
 

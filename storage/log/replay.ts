@@ -40,13 +40,14 @@ export interface ScannedSegment {
 
 /**
  * Reads a segment up to its first bad record. That record is a torn tail unless a later one proves that it was durable.
+ * `checkHeap` is called at intervals, so that it can throw before a large log exhausts the memory.
  * @throws CorruptLogError, FormatTooNewError
  */
 export function scanSegment(
   file: string,
   bytes: Buffer,
   sequence: number,
-  check: Checksum,
+  checksum: Checksum,
   checkHeap?: () => void,
 ): ScannedSegment {
   const { version, salt } = decodeHeader("segment", file, bytes, sequence);
@@ -55,12 +56,12 @@ export function scanSegment(
   let syncedEnd = 0;
   let tail: string | null = null;
   while (end < bytes.length && tail === null) {
-    const frame = decodeFrame(bytes, end, salt, check);
+    const frame = decodeFrame(bytes, end, salt, checksum);
     if (typeof frame === "string") {
       if (frames.length > 0 && isZeros(bytes, end)) break;
       // A segment gets its final name only after its first record is durable, so that record cannot be torn.
       if (frames.length === 0) throw new CorruptLogError(file, end, frame);
-      const proof = findProofOfDamage(bytes, end, salt, check);
+      const proof = findProofOfDamage(bytes, end, salt, checksum);
       if (proof >= 0) {
         throw new CorruptLogError(file, end, `${frame}, but the record at byte ${proof} was written later`);
       }
@@ -76,8 +77,8 @@ export function scanSegment(
 }
 
 /**
- * Returns the offset from which damage in the newest segment would be taken for a torn tail and cut off, with the loss
- * of a write. It is null if the segment is sealed, or has only its base record.
+ * Returns the offset of the newest segment's last write, if no seal follows it. Recovery would take damage in that
+ * write for a torn tail, and cut it off. Returns null if the segment is sealed, or has only its base record.
  */
 export function unsealedFrom({ frames, syncedEnd }: ScannedSegment): number | null {
   const [, second] = frames;
@@ -129,8 +130,8 @@ export class Replay {
   }
 
   /**
-   * Replays a segment. Returns the highest index in all earlier segments, which its base record holds, and which
-   * compaction needs as `Segment.start`.
+   * Replays a segment. Returns the highest index in all earlier segments, as this segment's base record gives it.
+   * Compaction may remove those segments once a snapshot reaches that index.
    * @throws CorruptLogError if the segment does not continue the log.
    */
   add(segment: ScannedSegment): number {

@@ -129,8 +129,8 @@ export class Wal {
     for (const write of writes) {
       head = write.head ?? head;
       // A snapshot from another server (`isForeign`) may reach beyond the stored entries.
-      const taken = write.isForeign && write.snapshot !== null ? write.snapshot.index : 0;
-      lastIndex = Math.max(lastIndex, taken, write.firstIndex + write.rows.length - 1);
+      const installedIndex = write.isForeign && write.snapshot !== null ? write.snapshot.index : 0;
+      lastIndex = Math.max(lastIndex, installedIndex, write.firstIndex + write.rows.length - 1);
     }
     this.#end = { head, lastIndex };
   }
@@ -149,7 +149,8 @@ export class Wal {
     const previous = this.#file;
     this.#file = file;
     this.segments.push(segment);
-    // The base record has the size of the previous segment, and is itself durable before the file gets its name.
+    // A rotation seals the log. The new segment's base record stores where the previous segment ends, which proves that
+    // its last write was complete. The base record itself cannot be torn, because it is synced before the rename.
     this.isSealed = true;
     await previous.close();
   }
@@ -183,8 +184,8 @@ export class Wal {
    * Shortens the active segment by one byte at a clean stop, so that a backup with rsync copies it again.
    *
    * A segment is preallocated with zeros (../node-disk.ts), so most appends do not change its size. rsync compares only
-   * sizes, and times in whole seconds, and could therefore skip the last writes. After the trim, the file has a size
-   * that it never had while it was open.
+   * sizes, and times in whole seconds, and could therefore skip the last writes. After the trim, the size differs
+   * from that of any copy that was made while the file was open.
    *
    * The other zeros stay. If the disk fills up before the node has set space aside (../directory/reserve.ts), the next
    * start needs that room, and so do the deletes that free space.
@@ -213,8 +214,9 @@ export async function createSegment(
 }
 
 /**
- * Writes the content of a new segment and counts its bytes. It stands outside `createSegment` because V8 makes a hidden
- * class for every generator function that is created, and that class keeps alive everything the function can see.
+ * Yields the content of a new segment, and adds its size to `segment.bytes`. Do not nest it in `createSegment`: V8
+ * would keep that call's variables alive, including the `records`, through the hidden class of each new generator
+ * function.
  */
 function* contentOf(
   segment: Segment,

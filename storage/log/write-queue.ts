@@ -30,7 +30,7 @@ export const hasTwoInstallations = (writes: readonly PendingWrite[]): boolean =>
 export const bytesToWrite = (writes: readonly PendingWrite[]): number =>
   writes.reduce((sum, { bytes, write }) => sum + bytes + (write.snapshot?.data.length ?? 0), 0);
 
-/** Returns the chunks of incoming snapshots in these writes, in order. */
+/** Returns the chunks of incoming snapshots in these writes, in order. Adjacent chunks are joined to save syncs. */
 export function chunksIn(writes: readonly PendingWrite[]): IncomingChunk[] {
   const chunks: IncomingChunk[] = [];
   for (const { write, folded } of writes) {

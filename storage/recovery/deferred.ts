@@ -26,7 +26,8 @@ const EMPTY_STATS: StorageStats = {
 
 /**
  * An empty storage for a directory whose damaged files must stay where they are for now. It only holds the directory's
- * lock. Writes wait until `open` has created a new log there.
+ * lock. The node later calls `open`, with a function that moves those files aside and creates a new log. Writes wait
+ * until then.
  */
 export class DeferredStorage implements DurableStorage {
   readonly recovery: RecoveryReport = { cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false };
@@ -60,6 +61,7 @@ export class DeferredStorage implements DurableStorage {
   }
 
   async #open(openEmpty: () => Promise<DurableStorage>): Promise<void> {
+    // The real storage takes the directory's lock itself.
     await this.#unlock();
     const inner = await openEmpty();
     this.#inner = inner;

@@ -63,6 +63,7 @@ export interface InspectedSnapshot {
 /** What a read-only inspection found in the directory of one log: its WAL segments, its snapshots and any damage. */
 export type Inspection = Findings & DeprecatedInspection & Sealing;
 
+/** The part of an inspection that `formatInspection` does not print. */
 interface Sealing {
   /** The last writes, in which damage would be taken for a torn tail, or null if the log is sealed or unusable. */
   readonly unsealed?: { readonly file: string; readonly offset: number } | null;
@@ -203,7 +204,7 @@ export function formatInspection(inspection: Findings): string {
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
 
-  // Two releases had the version number 0.1.0. The changelog tells them apart by their data format, as these lines do.
+  // "0.1.0 (format 1)" and "0.1.0 (format 2)" are the changelog's names for two releases with the same version number.
   if (isOld) {
     lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
   } else if (state !== null) {

@@ -51,7 +51,10 @@ export interface Survey {
   /** The segments in format version 1. If newer segments exist too, these are leftovers of the conversion. */
   readonly oldSegments: readonly Found<ScannedSegment>[];
   readonly segments: readonly Found<ScannedSegment>[];
-  /** The numbers of the segments before a break in the log that the snapshot covers. They are in neither list above. */
+  /**
+   * The numbers of the segments that lie before a break in the log, and whose entries the snapshot covers. They are in
+   * neither list above.
+   */
   readonly leftovers: readonly number[];
   /** The replayed log, or null if it is absent, unusable, or only exists in format version 1. */
   readonly log: FoundLog | null;
@@ -79,6 +82,7 @@ export async function survey(
   let newest: FoundSnapshot | null = null;
   for (const index of names.snapshots) {
     const identity = { name: snapshotName(index), number: index };
+    // If this snapshot is unusable, an older one is no substitute: the log may have been compacted beyond it.
     newest = null;
     try {
       newest = await openSnapshot(directory, index, paging?.streamsSnapshot ? paging.memoryBytes : Infinity);

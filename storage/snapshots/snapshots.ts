@@ -117,6 +117,7 @@ export class Snapshots {
    * not restart the transfer.
    */
   readonly #begun = new WeakSet<SnapshotBlob>();
+  /** The temporary snapshots that will never be saved, and only hold data that are too large for memory. */
   readonly #scratch = new WeakSet<NewSnapshot>();
   /** Counts the calls of `take`, to give each temporary file its own name. */
   #takeCount = 0;
@@ -162,7 +163,8 @@ export class Snapshots {
       data.pin();
     }
 
-    // If a snapshot from another server was installed meanwhile and reaches as far, this one will never be saved.
+    // If a snapshot from another server was installed meanwhile and reaches as far, this one will never be saved. Its
+    // file is removed, which the caller can tell from the blob's `isGone`.
     if (index <= (this.newest?.index ?? 0)) {
       await taken.abandon();
     } else {
@@ -219,8 +221,8 @@ export class Snapshots {
     // Use the temporary file that `take` or `receive` has written. A snapshot that is only in memory gets one now.
     const streamed = this.#uncommitted.find((each) => each.data === data);
     const newSnapshot = streamed ?? (await NewSnapshot.write(this.#directory, index, chunksOf(data)));
-    // The next transfer discards `#incoming` unless it is pinned. The pin is no protection from here on, because the
-    // state machine releases it as soon as it has restored itself from the file.
+    // A new transfer discards `#incoming`, and must not discard the file that is being saved. The file's pin would not
+    // prevent that, because the state machine may release it at any moment.
     if (newSnapshot === this.#incoming) this.#incoming = null;
 
     try {
@@ -301,7 +303,7 @@ export interface FoundSnapshot {
 
 /**
  * Opens a snapshot and verifies its checksums. If the file has at most `memoryBytes`, the data is also loaded into
- * memory. Otherwise it stays on disk, and the file is pinned. Either lasts until the blob's `release` is called.
+ * memory. Otherwise it stays on disk, and the file is pinned. The blob's `release` frees the memory or unpins the file.
  * @throws CorruptLogError, FormatTooNewError
  */
 export async function openSnapshot(
