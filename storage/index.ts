@@ -27,17 +27,13 @@ export type { ClosedEnd, LogWitness, Witnessed } from "./durable-storage.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
 export { openStored, readStored, type OpenedState } from "./recovery/read.js";
-export {
-  discard,
-  hideClusterFromGit,
-  hideNodeFromGit,
-  holdsNodeLog,
-  IGNORE_FILE,
-  storesIn,
-} from "./directory/git-ignore.js";
+export { holdsNodeLog, storesIn } from "./directory/find-stores.js";
+export { discard, hideClusterFromGit, hideNodeFromGit } from "./directory/git-ignore.js";
+export { IGNORE_FILE } from "./directory/ignore-texts.js";
 export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./directory/file-watch.js";
-export { isLockedElsewhere, isTakenOver } from "./directory/lock-record.js";
+export { isLockedElsewhere } from "./directory/doubtful-locks.js";
+export { isTakenOver } from "./directory/lock-record.js";
 export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory/directory-lock.js";
 export { inheritOwner } from "./directory/file-owner.js";
 export type { ChangedFile } from "./directory/inventory.js";

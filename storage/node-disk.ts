@@ -10,7 +10,8 @@ import { diagnose } from "./directory/diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
-import { isTakenOver, type OnWait } from "./directory/lock-record.js";
+import type { OnWait } from "./directory/doubtful-locks.js";
+import { isTakenOver } from "./directory/lock-record.js";
 import { freeBytesOf } from "./directory/free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;

@@ -14,7 +14,7 @@
 // Sockets do not cross kernels, sandboxes or FUSE layers, so an owner behind one of those looks dead. A record file
 // beside each lock therefore says where its owner runs. If the owner may be out of reach, its lock is "doubtful". The
 // contender then asks the owner through a file, and waits a few seconds. If no answer comes, the lock is "silent", and
-// the contender removes it. lock-record.ts implements that exchange.
+// the contender removes it. doubtful-locks.ts and lock-record.ts implement the two sides of that exchange.
 
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs/promises";
@@ -25,8 +25,9 @@ import { resolve as absolute } from "node:path";
 import { DirectoryLockedError, InvalidArgumentError, onAbort, type Disk, type DiskLock } from "../../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { diagnosisOf, DiskFullError, isDiskFull } from "../errors.js";
+import { doubtfulLocksIn, removeSilentLocks, type DoubtfulLock, type OnWait } from "./doubtful-locks.js";
 import { inheritOwner } from "./file-owner.js";
-import { BESIDE_LOCK, doubtfulLocksIn, LockRecord, ownNames, removeSilentLocks, type OnWait } from "./lock-record.js";
+import { BESIDE_LOCK, LockRecord, ownLockNames } from "./lock-record.js";
 
 /** Matches the name of a lock's file, and captures its owner's pid. */
 const LOCK_NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
@@ -58,13 +59,13 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
     // stale.
     const server = await listen(directory, isPipe ? prefix + name : `${prefix}${name}.new`);
     // Register the lock as this process's own, and write the record file that says where this process runs.
-    ownNames().add(name);
+    ownLockNames().add(name);
     const record = new LockRecord(path, name);
     const release = async (): Promise<void> => {
       await removeName(`${path}/${name}`);
       await record.close();
       await new Promise<void>((resolve) => server.close(() => resolve()));
-      ownNames().delete(name);
+      ownLockNames().delete(name);
     };
 
     try {
@@ -78,7 +79,8 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
       record.start();
 
       // Look for another owner. Both steps throw if they find one that is alive.
-      const others = (await fs.readdir(path)).filter((other) => !other.startsWith(name));
+      const isThisLockOrBesideIt = (file: string): boolean => file.startsWith(name);
+      const others = (await fs.readdir(path)).filter((file) => !isThisLockOrBesideIt(file));
       const hasDoubtfulLocks = await probe(directory, prefix, others);
       if (hasDoubtfulLocks) await removeSilentLocks(path, acceptsConnection, onWait);
 
@@ -178,21 +180,27 @@ async function probe(directory: string, prefix: string, names: readonly string[]
   for (const name of names) {
     const [, pid] = LOCK_NAME.exec(name) ?? [];
     if (pid === undefined) continue;
-    const isOwn = ownNames().has(name);
+    const isOwn = ownLockNames().has(name);
     const doubtfulLock = doubtful.find((each) => each.name === name);
     const isHeld = await isAlive(prefix + name).catch(async (error: NodeJS.ErrnoException) => {
-      // The connection was neither accepted nor refused. That is expected of a doubtful lock, whose socket may fail in
-      // any way, such as ENOTSOCK on macOS, and whose owner is asked later. The exception is another user's socket on
-      // this kernel. Its owner may only be paused, which a connection would have shown, so that error is thrown.
-      const isOfOtherUser = doubtfulLock?.isOfThisKernel === true && error.code === "EACCES";
-      if (doubtfulLock !== undefined && !isOfOtherUser) return false;
-
+      // The connection was neither accepted nor refused.
+      if (doubtfulLock !== undefined && canAskInstead(doubtfulLock, error)) return false;
       await diagnose(error, `${directory}/${name}`);
       throw error;
     });
     if (isHeld) throw new DirectoryLockedError(directory, Number(pid), isOwn);
   }
   return doubtful.length > 0;
+}
+
+/**
+ * Whether a question to the owner can replace a connection that has failed with `error`. The socket of a doubtful lock
+ * may fail in any way, such as ENOTSOCK on macOS, so it usually can.
+ */
+function canAskInstead(lock: DoubtfulLock, error: NodeJS.ErrnoException): boolean {
+  // Another user's process on this kernel may only be paused. A connection would show that, and a question would not.
+  const isOfOtherUser = lock.isOfThisKernel && error.code === "EACCES";
+  return !isOfOtherUser;
 }
 
 /** Whether the socket of a doubtful lock, in any directory, accepts a connection. An error counts as a refusal. */
@@ -241,7 +249,8 @@ export async function checkUnlocked(directory: string, onWait?: OnWait): Promise
   const path = absolute(directory);
   const { prefix, close } = await socketAddressesIn(path);
   try {
-    if (!(await probe(directory, prefix, await fs.readdir(path)))) return;
+    const hasDoubtfulLocks = await probe(directory, prefix, await fs.readdir(path));
+    if (!hasDoubtfulLocks) return;
     await removeSilentLocks(path, acceptsConnection, onWait).catch((error: unknown) => {
       if (error instanceof DirectoryLockedError) throw error;
     });

@@ -30,17 +30,21 @@ import {
   type Disk,
   type DiskFile,
   type DiskLock,
+  type FileInspector,
   type FileProbe,
 } from "../../runtime/index.js";
 import { isAbsence } from "../errors.js";
 import type { WaitingDisk } from "./directory-lock.js";
+import type { OnWait } from "./doubtful-locks.js";
 import { Inventory, type ChangedFile } from "./inventory.js";
-import { isTakenOver, type OnWait } from "./lock-record.js";
+import { isTakenOver } from "./lock-record.js";
 import { joinPath } from "../paths.js";
 import { WatchedLock } from "./watched-lock.js";
 import { WriteSamples } from "./write-samples.js";
 
 const isSegment = (path: string): boolean => /^wal-\d+\.log$/.test(basename(path));
+/** Unlike `isSegment`, this also accepts the temporary name under which a new segment is opened. */
+const isOrBecomesSegment = (path: string): boolean => basename(path).startsWith("wal-");
 /** Checks come every second, so a longer gap means that the process was paused or blocked. */
 const OVERDUE_MS = 1500;
 /**
@@ -74,8 +78,10 @@ interface OpenFile {
   isDetached?: boolean;
 }
 
-/** The result of a search: the path of a missing file, null if none is missing, or undefined if the search failed. */
-type MissingPath = string | null | undefined;
+/** The result of a search: the path of a missing file, `NONE_MISSING`, or `CANNOT_TELL` if the search failed. */
+type MissingPath = string | typeof NONE_MISSING | typeof CANNOT_TELL;
+const NONE_MISSING = null;
+const CANNOT_TELL = undefined;
 
 export class FileWatch {
   /**
@@ -85,7 +91,7 @@ export class FileWatch {
   readonly disk: Disk;
   /** Set once two checks in a row have found a file missing, and until a check finds all of them. */
   error: FilesGoneError | null = null;
-  /** It exists only on the real file system, so this class also tests it to learn whether it runs there. */
+  /** The inventory exists only on the real file system. */
   readonly inventory: Inventory | undefined;
   /**
    * Called when a lost lock was taken again while `error` was null. Otherwise the change of `error` shows the recovery.
@@ -131,6 +137,10 @@ export class FileWatch {
     };
   }
 
+  get #isRealDisk(): boolean {
+    return this.inventory !== undefined;
+  }
+
   /** Call it once the node has started, and `check` periodically from then on. */
   start(): void {
     this.#isWatching = true;
@@ -142,23 +152,27 @@ export class FileWatch {
    * nothing, and leaves `error` as it is.
    */
   async check(): Promise<void> {
-    const missing = await (this.inventory ? this.relock() : this.findMissing());
-    if (missing === null) {
+    const missing = this.#isRealDisk ? await this.relock() : await this.findMissing();
+    if (missing === NONE_MISSING) {
       this.error = null;
       this.#wakeWaiters();
-    } else if (missing !== undefined) {
-      // Only a lock that could not be taken again has a remedy. Report such a lock at once, and again whenever its
-      // remedy, which is part of the message, changes. Report any other file when the second check in a row misses one.
-      const remedy = [...this.#locks].find(({ file }) => file === missing)?.remedy;
-      const error = new FilesGoneError(missing, remedy);
-      const hasNewRemedy = remedy !== undefined && error.message !== this.error?.message;
-      if (hasNewRemedy) {
-        this.error = error;
-      } else if (this.#wasMissing) {
-        this.error ??= error;
-      }
+    } else if (missing !== CANNOT_TELL) {
+      this.#report(missing);
     }
     this.#wasMissing = typeof missing === "string";
+  }
+
+  #report(missing: string): void {
+    const lock = [...this.#locks].find(({ file }) => file === missing);
+    if (lock?.remedy === undefined) {
+      // The file may be gone only for a moment, so report it when the second check in a row misses one.
+      if (this.#wasMissing) this.error ??= new FilesGoneError(missing);
+      return;
+    }
+
+    // The lock has a remedy because it could not be taken again. Report that at once, and whenever the remedy changes.
+    const error = new FilesGoneError(missing, lock.remedy);
+    if (error.message !== this.error?.message) this.error = error;
   }
 
   /** Takes the lost locks again, if all open segments are in place. Returns what `findMissing` finds after that. */
@@ -181,27 +195,33 @@ export class FileWatch {
   /** Searches for a lost lock, and for an open segment that is missing or whose recent writes were overwritten. */
   async findMissing(): Promise<MissingPath> {
     const missing = await this.#findMissingPathOrLock();
-    if (missing !== null || this.inventory === undefined) return missing;
-    return this.#findSegment(async ({ samples }) => samples?.areIntact().catch(() => undefined));
+    if (missing !== NONE_MISSING || !this.#isRealDisk) return missing;
+    return this.#findSegment(async ({ samples }) => samples?.areIntact().catch(() => CANNOT_TELL));
   }
 
   /** Like `findMissing`, but it checks only the paths and the locks, and reads no writes back. */
   async #findMissingPathOrLock(): Promise<MissingPath> {
     const detached = await this.#findSegment(async (open) => {
-      const isThere = await this.#probe
-        .names(open.path, open.file)
-        .catch((error) => (isAbsence(error) ? false : undefined));
+      const isThere = await this.#isFileAt(open.file, open.path).catch((error) =>
+        isAbsence(error) ? false : CANNOT_TELL,
+      );
       open.isDetached = isThere === false;
       return isThere;
     });
-    if (this.inventory === undefined) return detached;
+    if (!this.#isRealDisk) return detached;
 
     const beganAtMs = this.#clock.now();
     await Promise.all(Array.from(this.#locks, (lock) => lock.check()));
     this.#checkedAtMs = beganAtMs;
 
-    // Prefer a missing segment, then a lost lock. With neither, `detached` still tells null from undefined.
-    return detached ?? this.#detectLostLock()?.file ?? detached;
+    if (typeof detached === "string") return detached;
+    const lost = this.#detectLostLock();
+    return lost === undefined ? detached : lost.file;
+  }
+
+  /** Whether a path still leads to an open file. It may reject with ENOENT instead of resolving to false. */
+  #isFileAt(file: DiskFile, path: string): Promise<boolean> {
+    return this.#probe.names(path, file);
   }
 
   /**
@@ -218,7 +238,7 @@ export class FileWatch {
     return current.length < changed.length && retries > 0 ? this.findChanged(retries - 1) : current;
   }
 
-  /** Searches for the first open segment that fails `isSound`, which resolves to undefined if it cannot tell. */
+  /** Searches for the first open segment that fails `isSound`, which may also resolve to `CANNOT_TELL`. */
   async #findSegment(isSound: (open: OpenFile) => Promise<boolean | undefined>): Promise<MissingPath> {
     let isKnown = true;
     for (const open of this.#openFiles) {
@@ -227,9 +247,9 @@ export class FileWatch {
       // Compaction may have closed and removed the segment meanwhile.
       if (!this.#openFiles.has(open)) continue;
       if (verdict === false) return open.path;
-      if (verdict === undefined) isKnown = false;
+      if (verdict === CANNOT_TELL) isKnown = false;
     }
-    return isKnown ? null : undefined;
+    return isKnown ? NONE_MISSING : CANNOT_TELL;
   }
 
   /** Returns the first lost lock. On the way, it marks a lock as lost if another process has taken it over. */
@@ -241,25 +261,31 @@ export class FileWatch {
     return undefined;
   }
 
-  /** Whether a directory is as this node has left it, or undefined if the node itself was busy there. */
-  async #isUntouched(directory: string): Promise<boolean | undefined> {
+  /** Whether a directory is as this node has left it, or `CANNOT_TELL` if the node itself was busy there. */
+  async #isUntouched(directory: string): Promise<boolean | typeof CANNOT_TELL> {
+    // Both exist, because only locks on the real file system are taken again.
+    const inventory = this.inventory as Inventory;
+    const inspector = this.#probe.inspector as FileInspector;
+
     while (this.#running.size > 0) await Promise.allSettled(this.#running);
     const begun = this.#begunCount;
 
-    // Each comparison runs only if all earlier ones have passed. The inventory and the inspector always exist here,
-    // because only locks on the real file system are taken again, so `isSame` is never undefined.
-    let isSame = await this.inventory?.matches(directory);
+    let isSame = await inventory.matches(directory);
     for (const { file, path, samples } of this.#openFiles) {
       if (samples === undefined || !isSegment(path) || dirname(joinPath(path)) !== directory) continue;
-      isSame &&= await this.#probe.inspector?.hasOwnLength(file);
-      // This node's recent writes must still be there, and no record may follow the last of them.
-      isSame &&= (await samples.areIntact()) && (await samples.areLast());
-      // The directory may have been moved during the comparison.
-      if (!(await this.#probe.names(path, file))) return undefined;
+
+      // The segment must have its length and this node's recent writes, and no record may follow the last of them.
+      if (isSame) isSame = await inspector.hasOwnLength(file);
+      if (isSame) isSame = await samples.areIntact();
+      if (isSame) isSame = await samples.areLast();
+
+      // Even a difference proves nothing if the directory was moved during the comparison.
+      const isInPlace = await this.#isFileAt(file, path);
+      if (!isInPlace) return CANNOT_TELL;
     }
 
     // The comparison proves nothing if this node has begun an operation meanwhile.
-    return begun === this.#begunCount ? isSame : undefined;
+    return begun === this.#begunCount ? isSame : CANNOT_TELL;
   }
 
   /** From now on, an operation fails instead of waiting for the files. */
@@ -285,7 +311,8 @@ export class FileWatch {
         if (!isAbsence(error)) throw error;
         // If the node's files have vanished, wait for them and repeat. If there is nothing to wait for, the error
         // stands.
-        if (!(await this.#awaitFiles())) throw error;
+        const hasWaited = await this.#awaitFiles();
+        if (!hasWaited) throw error;
       }
     }
   }
@@ -325,7 +352,10 @@ export class FileWatch {
     for (let hasWaited = false; ; hasWaited = true) {
       const missing = this.error?.file ?? (await this.#findMissingPathOrLock());
       if (typeof missing !== "string") return hasWaited;
-      if (this.#isClosed) throw (this.error ??= new FilesGoneError(missing));
+      if (this.#isClosed) {
+        this.error ??= new FilesGoneError(missing);
+        throw this.error;
+      }
       await new Promise<void>((release) => this.#waiters.push(release));
     }
   }
@@ -339,6 +369,7 @@ export class FileWatch {
     return realParent === parent ? path : joinPath(realParent, basename(path));
   }
 
+  /** Creates a directory if it is missing, and begins to watch it: it notes the real path, and any node.json in it. */
   async #makeDirectory(path: string, isPrivate: boolean | undefined): Promise<void> {
     const target = this.realPath(path);
     await this.#inner.makeDirectory(target, isPrivate);
@@ -346,7 +377,7 @@ export class FileWatch {
     if (real !== undefined) this.#realDirectories.set(path, real);
 
     // During the start, this may be the node's own directory. Add its node.json, which a start needs, to the inventory.
-    if (!this.#isWatching) await this.inventory?.note(joinPath(this.realPath(path), "node.json"));
+    if (!this.#isWatching) await this.inventory?.recordFile(joinPath(this.realPath(path), "node.json"), "complete");
   }
 
   async #lock(path: string): Promise<DiskLock> {
@@ -358,7 +389,7 @@ export class FileWatch {
     const realPath = joinPath(this.realPath(path));
     const lock = new WatchedLock(realPath, () => take(realPath), inspector);
     await lock.adopt(await take(path));
-    await this.inventory?.survey(lock.directory);
+    await this.inventory?.recordDirectory(lock.directory);
     this.#locks.add(lock);
     return {
       release: () => {
@@ -371,17 +402,23 @@ export class FileWatch {
   async #openFile(path: string, mode: Parameters<Disk["open"]>[1]): Promise<DiskFile> {
     const file = await this.#inner.open(path, mode);
     if (mode === "read") return file;
-    const samples = this.inventory && basename(path).startsWith("wal-") ? new WriteSamples(file) : undefined;
+
+    const samples = this.#isRealDisk && isOrBecomesSegment(path) ? new WriteSamples(file) : undefined;
     const open: OpenFile = { file, path, samples };
     this.#openFiles.add(open);
-    if (samples !== undefined) {
-      await this.inventory?.note(path, /* isGrowing */ true);
-      return this.#wrapSegment(open, samples);
-    }
+    if (samples === undefined) return this.#wrapUnsampled(open);
 
-    // Any other file needs no samples. The writes of a snapshot still wait while a lock is lost, because after a
-    // takeover the real disk would refuse them, and that would fail the storage for good.
-    const needsLock = this.inventory !== undefined && basename(path).startsWith("snapshot-");
+    await this.inventory?.recordFile(path, "growing");
+    return this.#wrapSegment(open, samples);
+  }
+
+  /**
+   * Wraps a file that has no samples. The writes of a snapshot still wait while a lock is lost, because after a
+   * takeover the real disk would refuse them, and that would fail the storage for good.
+   */
+  #wrapUnsampled(open: OpenFile): DiskFile {
+    const { file, path } = open;
+    const needsLock = this.#isRealDisk && basename(path).startsWith("snapshot-");
     /** Wraps either of the file's two write methods. */
     const withLockWait =
       (write: DiskFile["write"]): DiskFile["write"] =>
@@ -420,7 +457,7 @@ export class FileWatch {
       const wasWatched = this.#openFiles.delete(open);
       const isIntact = await samples.areIntact().catch(() => true);
       await file.close();
-      if (wasWatched) await this.inventory?.settle(open.path, isIntact);
+      if (wasWatched) await this.inventory?.recordClosed(open.path, isIntact);
     };
     return {
       size: () => file.size(),
@@ -443,8 +480,12 @@ export class FileWatch {
   async #rename(from: string, to: string): Promise<void> {
     this.#stopWatching(to);
     const rename = (): Promise<void> => this.#inner.rename(from, to);
-    // An inventory runs the rename itself, because it must inspect the file first. Without one, rename directly.
-    await (this.inventory?.move(from, to, isSegment(to), rename) ?? rename());
+    if (this.inventory === undefined) {
+      await rename();
+    } else {
+      // The inventory runs the rename itself, because it must inspect the file first.
+      await this.inventory.move(from, to, isSegment(to) ? "growing" : "complete", rename);
+    }
     for (const open of this.#openFiles) if (open.path === from) open.path = to;
   }
 

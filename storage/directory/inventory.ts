@@ -13,9 +13,12 @@ const NEEDED = /^(wal-\d+\.log|snapshot-\d+\.data|node\.json)$/;
 const SUSPECT: FileStamp = { size: -1, isSocket: false, version: "" };
 
 interface Entry {
-  /** Null if the file is known to be missing, and undefined while it is being written or could not be inspected. */
-  stamp?: FileStamp | null | undefined;
+  /** Null if the file is known to be missing. While it is undefined, the file is not compared. */
+  stamp: FileStamp | null | undefined;
 }
+
+/** A growing file is one that this node still writes to. It gets its stamp only when it is closed. */
+export type FileStage = "growing" | "complete";
 
 export interface ChangedFile {
   readonly path: string;
@@ -36,33 +39,38 @@ export class Inventory {
   }
 
   /** Records a directory's files as they are now. */
-  async survey(directory: string): Promise<void> {
+  async recordDirectory(directory: string): Promise<void> {
     for (const path of this.#entries.keys()) if (dirname(path) === directory) this.forget(path);
-    await Promise.all((await this.#list(directory).catch(() => [])).map((path) => this.note(path)));
+    const paths = await this.#list(directory).catch(() => []);
+    await Promise.all(paths.map((path) => this.recordFile(path, "complete")));
   }
 
   /** Records a file as it is now, or only its name if it will still grow. */
-  async note(path: string, isGrowing = false): Promise<void> {
+  async recordFile(path: string, stage: FileStage): Promise<void> {
     if (!NEEDED.test(basename(path))) return;
-    const entry: Entry = {};
+    const entry: Entry = { stamp: undefined };
     this.#entries.set(joinPath(path), entry);
-    if (!isGrowing) entry.stamp = await this.#inspector.stamp(path).catch(() => undefined);
+    if (stage === "complete") entry.stamp = await this.#tryToStamp(path);
   }
 
   /** Records a file that has stopped growing, unless compaction has removed it already. */
-  async settle(path: string, isIntact: boolean): Promise<void> {
+  async recordClosed(path: string, isIntact: boolean): Promise<void> {
     const entry = this.#entries.get(joinPath(path));
     if (entry === undefined) return;
 
-    // The segment should exist and hold this node's last writes. If it is missing (a null stamp) or was overwritten,
-    // record `SUSPECT`, so that the next check reports it.
-    const stamp = isIntact ? await this.#inspector.stamp(path).catch(() => undefined) : null;
-    entry.stamp = stamp === null ? SUSPECT : stamp;
+    // The segment should hold this node's last writes, and should exist. Otherwise the next check must report it.
+    if (!isIntact) {
+      entry.stamp = SUSPECT;
+      return;
+    }
+    const stamp = await this.#tryToStamp(path);
+    const isMissing = stamp === null;
+    entry.stamp = isMissing ? SUSPECT : stamp;
   }
 
   /** Runs `rename`. The stamp is taken before it, so that no change under the new name passes for this node's own. */
-  async move(from: string, to: string, isGrowing: boolean, rename: () => Promise<void>): Promise<void> {
-    const stamp = isGrowing ? undefined : await this.#inspector.stamp(from).catch(() => undefined);
+  async move(from: string, to: string, stage: FileStage, rename: () => Promise<void>): Promise<void> {
+    const stamp = stage === "complete" ? await this.#tryToStamp(from) : undefined;
     await rename();
     this.forget(from);
     if (NEEDED.test(basename(to))) this.#entries.set(joinPath(to), { stamp });
@@ -83,7 +91,9 @@ export class Inventory {
       changed.push({
         path,
         isCurrent: () => this.#entries.get(path) === entry,
-        accept: () => void (entry.stamp = stamp),
+        accept: () => {
+          entry.stamp = stamp;
+        },
       });
     }
     return changed;
@@ -99,9 +109,16 @@ export class Inventory {
     for (const [path, { stamp }] of this.#entries) {
       if (dirname(path) !== directory || stamp === undefined) continue;
       const found = await this.#inspector.stamp(path);
-      if (found !== null && found.size !== stamp?.size) return false;
+      if (found === null) continue;
+      const hasAppeared = stamp === null;
+      if (hasAppeared || found.size !== stamp.size) return false;
     }
     return (await this.#list(directory)).every((path) => this.#entries.has(path));
+  }
+
+  /** Resolves to null if the file is missing, and to undefined if it cannot be inspected. */
+  #tryToStamp(path: string): Promise<FileStamp | null | undefined> {
+    return this.#inspector.stamp(path).catch(() => undefined);
   }
 
   async #list(directory: string): Promise<string[]> {

@@ -11,8 +11,9 @@
 //
 // Without an answer the contender removes the lock and its record. The owner may only have been blocked, so after a
 // pause it checks both before it writes again (`isTakenOver`).
+//
+// This file is the owner's side, and doubtful-locks.ts the contender's.
 
-import { randomBytes } from "node:crypto";
 import {
   constants,
   existsSync,
@@ -24,48 +25,43 @@ import {
   writeFileSync,
 } from "node:fs";
 import * as fs from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 
 import {
   backgroundRuntime,
-  DirectoryLockedError,
-  emitWarning,
   getOrMake,
   processWide,
-  realRuntime,
   timeOfDay,
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
-import * as retrying from "../../runtime/retrying-fs.js";
-import { diagnose } from "./diagnosis.js";
-import { DiskFailedError, isAbsence, isDiskFull, noteDiagnosis } from "../errors.js";
+import { isAbsence } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
-import { formatMount, mustAsk, parseMount, placeOf } from "./lock-rule.js";
+import { formatMount, placeOf } from "./lock-rule.js";
 
 /** An owner checks for questions this often. */
 const POLL_MS = 1000;
+/** A contender waits this long for an answer. */
+export const ANSWER_MS = 4000;
 /** If an owner has not checked for this long, it was paused, and must check before it writes. */
 const OVERDUE_MS = 2000;
-/** A contender waits this long for an answer. */
-const ANSWER_MS = 4000;
-const ANSWER_POLL_MS = 50;
+/**
+ * If an owner has not checked for longer than this, a contender may have given up waiting and taken over. It is less
+ * than `ANSWER_MS`, because up to `POLL_MS` of the contender's wait may have passed before the owner was paused.
+ */
+const LONG_PAUSE_MS = ANSWER_MS - POLL_MS;
 
 /** With these flags, opening a file fails if it is a symbolic link, and does not block if it is a named pipe. */
-const PLAIN_FILE = constants.O_NOFOLLOW | constants.O_NONBLOCK;
+export const PLAIN_FILE: number = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
-const RECORD = /^(lock-(\d+)-[0-9a-f]{12}\.sock)\.on-([\w-]+)$/;
 /** Matches records, questions and answers. */
 export const BESIDE_LOCK: RegExp = /^lock-\d+-[0-9a-f]{12}\.sock\.(on|ask|yes)-/;
-const ELSEWHERE =
-  "runs in a sandbox, behind another mount, on another machine, or across the boundary of a virtual machine such as " +
-  "Docker Desktop's";
 
 /**
- * The names of this process's sockets. The pid in a name proves nothing, because a process in another container may
- * have it too.
+ * The file names of this process's locks, including those of another copy of kvraft in it. The pid in a name proves
+ * nothing, because a process in another container may have it too.
  */
-export const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
+export const ownLockNames = (): Set<string> => processWide("directoryLocks", () => new Set());
 
 /** The records of the locks that this module has taken, by the paths of their directories. */
 const records = new Map<string, Set<LockRecord>>();
@@ -84,8 +80,6 @@ interface Moment {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
-
-// ---- the owner's side -----------------------------------------------------------------------------------------------
 
 /** Keeps the record of one lock in place, and answers questions until `close` is called. */
 export class LockRecord {
@@ -213,12 +207,8 @@ export class LockRecord {
     }
   }
 
-  /**
-   * Whether a contender may have given up waiting for an answer. Up to `POLL_MS` of its wait may have passed before
-   * this process was paused.
-   */
   #wasPausedForLong(): boolean {
-    return this.#msSinceCheck() > ANSWER_MS - POLL_MS;
+    return this.#msSinceCheck() > LONG_PAUSE_MS;
   }
 
   /**
@@ -234,7 +224,9 @@ export class LockRecord {
    * contender, which can then remove only the record. In any other case, the record is just written again.
    */
   #onRecordGone(): void {
-    if (!this.#hasWrittenRecord || !this.#wasPausedForLong()) return this.#writeRecord();
+    const mayBeTakeover = this.#hasWrittenRecord && this.#wasPausedForLong();
+    if (!mayBeTakeover) return this.#writeRecord();
+
     this.#state = "taken over";
     try {
       // Remove the socket's file too, because server/shared/ tries to get a new lock only if that file is missing.
@@ -259,7 +251,7 @@ export class LockRecord {
   #writeRecord(): void {
     const file = join(this.#directory, this.#recordName);
     try {
-      create(file, this.#recordContent);
+      createExclusively(file, this.#recordContent);
       this.#hasWrittenContent = true;
     } catch {
       // A full disk must not prevent a start. The next check tries again.
@@ -281,178 +273,6 @@ export class LockRecord {
   }
 }
 
-// ---- the contender's side -------------------------------------------------------------------------------------------
-
-/** A lock whose owner may be alive even if its socket accepts no connection. */
-interface DoubtfulLock {
-  readonly directory: string;
-  readonly name: string;
-  readonly record: string;
-  readonly pid: number;
-  readonly platform: string;
-  readonly isOfThisKernel: boolean;
-}
-
-/** Applies lock-rule.ts to the records among a directory's names. */
-export async function doubtfulLocksIn(directory: string, names: readonly string[]): Promise<DoubtfulLock[]> {
-  const locks: DoubtfulLock[] = [];
-  for (const record of names) {
-    const [, name, pid, kernel] = RECORD.exec(record) ?? [];
-    if (name === undefined || kernel === undefined || ownNames().has(name)) continue;
-    const owner = { kernel, mount: parseMount(await readRecord(join(directory, record))) };
-    const here = placeOf(directory);
-    if (!mustAsk(owner, here, names.includes(name))) continue;
-    const platform = kernel.replace(/-.*/, "");
-    locks.push({ directory, name, record, pid: Number(pid), platform, isOfThisKernel: kernel === here.kernel });
-  }
-  return locks;
-}
-
-/** Resolves to null if the record is unreadable, as another user's is. A record that has vanished counts as empty. */
-function readRecord(file: string): Promise<string | null> {
-  const flag = constants.O_RDONLY | PLAIN_FILE;
-  return fs.readFile(file, { encoding: "utf8", flag }).catch((error: unknown) => (isAbsence(error) ? "" : null));
-}
-
-/** A doubtful lock with the file names of this contender's question (`ask`) and of the owner's answer (`yes`). */
-interface Question extends DoubtfulLock {
-  readonly ask: string;
-  readonly yes: string;
-}
-
-/** Receives a sentence for the log when a contender begins to wait for an answer. Default: a process warning. */
-export type OnWait = (message: string) => void;
-
-/** Whether the socket of a lock accepts a connection. */
-type Accepts = (lock: DoubtfulLock) => Promise<boolean>;
-
-/**
- * Asks the owners of the doubtful locks, and removes those locks if none answers in time. It
- * asks in all directories of a node at once, so that a start waits only once.
- * @throws DirectoryLockedError if an owner answers; DiskFailedError if a lock cannot be removed; the disk's error if
- * a question cannot be written
- */
-export async function removeSilentLocks(
-  directory: string,
-  accepts: Accepts,
-  onWait: OnWait = emitWarning,
-): Promise<void> {
-  const { clock } = realRuntime();
-  const questions = await questionsFor(directory, accepts);
-  const throwIfOwnerIsAlive = async (): Promise<void> => {
-    const answered = await findQuestionWithFile(questions, ["yes"]);
-    // An owner writes its record before it publishes its socket, so one that was only starting may accept connections
-    // by now. Test that before reporting an answer, whose error would wrongly say that the owner is out of reach.
-    for (const question of questions) {
-      if (await accepts(question)) throw new DirectoryLockedError(directory, question.pid);
-    }
-    if (answered !== undefined) throw lockedElsewhere(directory, answered);
-  };
-
-  try {
-    for (const question of questions) create(join(question.directory, question.ask));
-    if (questions[0] !== undefined) onWait(reasonToWait(directory, questions[0]));
-
-    // Wait until the deadline, or until all owners have released their locks. An owner that does so removes its socket
-    // ("name"), its record and the question. A missing record alone may be the work of a cleaner of temporary files.
-    const deadlineMs = clock.now() + ANSWER_MS;
-    while (
-      clock.now() < deadlineMs &&
-      (await findQuestionWithFile(questions, ["name", "record", "ask"])) !== undefined
-    ) {
-      await clock.sleep(ANSWER_POLL_MS);
-      await throwIfOwnerIsAlive();
-    }
-
-    // Remove the locks, and only then check for an answer once more; `LockRecord` does the two in the opposite order.
-    for (const question of questions) {
-      await removeFileOf(question, question.name);
-      await removeFileOf(question, question.record);
-    }
-    await throwIfOwnerIsAlive();
-  } finally {
-    await removeAll(questions.flatMap((each) => [join(each.directory, each.ask), join(each.directory, each.yes)]));
-  }
-}
-
-/** Returns a question for each doubtful lock, in any directory of the node, whose socket accepts no connection. */
-async function questionsFor(directory: string, accepts: Accepts): Promise<Question[]> {
-  const id = randomBytes(6).toString("hex");
-  const questions: Question[] = [];
-  for (const each of await directoriesOfNode(directory)) {
-    for (const lock of await doubtfulLocksIn(each, await namesIn(each))) {
-      const isHeld = await accepts(lock);
-      // directory-lock.ts has already tried the sockets in `directory`, but may have failed by accident, as with
-      // EMFILE. A held lock in another directory needs no question, and is reported when that directory is locked.
-      if (isHeld && each === directory) throw new DirectoryLockedError(directory, lock.pid);
-      if (!isHeld) questions.push({ ...lock, ask: `${lock.name}.ask-${id}`, yes: `${lock.name}.yes-${id}` });
-    }
-  }
-  return questions;
-}
-
-/** Returns the first question of which one of these files exists. It lists names, because a mount may cache lookups. */
-async function findQuestionWithFile(
-  questions: readonly Question[],
-  files: readonly ("name" | "record" | "ask" | "yes")[],
-): Promise<Question | undefined> {
-  for (const question of questions) {
-    const names = await fs.readdir(question.directory);
-    if (files.some((file) => names.includes(question[file]))) return question;
-  }
-  return undefined;
-}
-
-/** The removal is what stops an owner that was only paused, so a start must not go on without it. */
-async function removeFileOf({ directory, pid, platform }: DoubtfulLock, name: string): Promise<void> {
-  const file = join(directory, name);
-  try {
-    await retrying.rm(file, { force: true });
-  } catch (error) {
-    if (isDiskFull(error)) throw error;
-    const remedy = `make sure that it has exited, and remove the file ${file} from the system that it ran on`;
-    noteDiagnosis(
-      error as Error,
-      `process ${pid} on ${platform} has left a lock that cannot be removed here; ${remedy}`,
-    );
-    await diagnose(error as Error);
-    throw new DiskFailedError(directory, error);
-  }
-}
-
-function reasonToWait(directory: string, { pid, platform }: DoubtfulLock): string {
-  return (
-    `waiting up to ${ANSWER_MS / 1000} s for process ${pid} on ${platform} to answer, because it has not released ` +
-    `${directory}, and may still run in a sandbox, behind another mount or on another machine`
-  );
-}
-
-function lockedElsewhere(directory: string, { pid, platform }: DoubtfulLock): DirectoryLockedError {
-  const error = new DirectoryLockedError(directory, pid);
-  const message =
-    `the data directory ${directory} is in use by process ${pid} on ${platform}, which ${ELSEWHERE}; ` +
-    'not even a shared store can be opened from both sides, so run this beside that process, as with "docker exec", ' +
-    "or stop it first; never delete the lock file, because two writers destroy the data";
-  // Replace the usual message, also in the stack trace, which repeats it.
-  return Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
-}
-
-/** Whether the lock's owner has answered a question, and cannot be reached through a socket. */
-export function isLockedElsewhere(error: DirectoryLockedError): boolean {
-  return error.message.includes(ELSEWHERE);
-}
-
-/** Returns a node's directory and those of its groups, or only `directory` if it belongs to no node. */
-async function directoriesOfNode(directory: string): Promise<string[]> {
-  const node = [directory, dirname(directory)].find((path) => existsSync(join(path, "node.json")));
-  if (node === undefined) return [directory];
-  return [node, ...(await namesIn(node)).map((name) => join(node, name))];
-}
-
-function namesIn(directory: string): Promise<string[]> {
-  return fs.readdir(directory).catch(() => []);
-}
-
 function isMissing(file: string): boolean {
   try {
     lstatSync(file);
@@ -466,7 +286,7 @@ function isMissing(file: string): boolean {
  * Creates a file, and fails if the name exists. So it follows no symbolic link, by which the directory's owner could
  * make a process that runs as root overwrite any file.
  */
-function create(file: string, content = ""): void {
+export function createExclusively(file: string, content = ""): void {
   try {
     writeFileSync(file, content, { flag: "wx", mode: 0o600 });
   } catch (error) {
@@ -477,6 +297,10 @@ function create(file: string, content = ""): void {
   inheritOwner(file);
 }
 
-async function removeAll(files: readonly string[]): Promise<void> {
+export async function removeAll(files: readonly string[]): Promise<void> {
   await Promise.allSettled(files.map((file) => fs.unlink(file)));
+}
+
+export function namesIn(directory: string): Promise<string[]> {
+  return fs.readdir(directory).catch(() => []);
 }

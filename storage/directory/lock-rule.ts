@@ -2,8 +2,8 @@
 // processes reach the directory through one file system of one kernel. A virtual machine, a sandbox such as gVisor and
 // a FUSE layer all share the files, but not the sockets.
 //
-// In doubt the contender asks the owner (lock-record.ts), because a needless wait costs seconds, and a wrong takeover
-// costs the data.
+// In doubt the contender asks the owner (doubtful-locks.ts), because a needless wait costs seconds, and a wrong
+// takeover costs the data.
 
 import { realpathSync, statSync } from "node:fs";
 import { hostname } from "node:os";
@@ -41,13 +41,17 @@ const TYPES_THAT_SHOW_SOCKETS: ReadonlySet<string> = new Set([...LOCAL_TYPES, "t
 
 /** Whether the owner of a lock that accepts no connection may still be alive. */
 export function mustAsk(owner: Place, contender: Place, hasSocket: boolean): boolean {
-  const isSameBoot = owner.kernel === contender.kernel && owner.kernel !== UNIDENTIFIED_KERNEL;
+  const kernelsDiffer = owner.kernel !== contender.kernel;
+  const isSameBoot = !kernelsDiffer && owner.kernel !== UNIDENTIFIED_KERNEL;
   const theirs = owner.mount;
   const ours = contender.mount;
 
-  // Without both mounts, only the kernels can be compared, and the contender asks if they differ. If the socket is
-  // missing, it also asks if neither side knows its boot id, so that the kernels only look equal.
-  if (theirs === undefined || ours === undefined) return hasSocket ? owner.kernel !== contender.kernel : !isSameBoot;
+  // Without both mounts, only the kernels can be compared.
+  if (theirs === undefined || ours === undefined) {
+    if (kernelsDiffer) return true;
+    // Two unidentified kernels may only look equal. A missing socket is then reason enough to ask.
+    return owner.kernel === UNIDENTIFIED_KERNEL && !hasSocket;
+  }
 
   // A copy by tar, git or an image build keeps the record and drops the socket. The copy has no owner to ask.
   const isCopy = !hasSocket && TYPES_THAT_SHOW_SOCKETS.has(theirs.type) && TYPES_THAT_SHOW_SOCKETS.has(ours.type);
@@ -133,8 +137,9 @@ export function formatMount(mount: Mount | undefined): string {
  */
 export function parseMount(text: string | null): Mount | undefined {
   if (text === "") return undefined;
+  if (text === null) return UNKNOWN_MOUNT;
   try {
-    return { ...UNKNOWN_MOUNT, ...(JSON.parse(text ?? "{}") as Partial<Mount>) };
+    return { ...UNKNOWN_MOUNT, ...(JSON.parse(text) as Partial<Mount>) };
   } catch {
     return UNKNOWN_MOUNT;
   }

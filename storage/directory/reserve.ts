@@ -29,6 +29,10 @@ const CHUNK_BYTES = 256 << 10;
 const MIN_DRAW_BYTES = 16 << 10;
 /** If a change of a directory still fails after this many draws, it lacks something else than space, such as inodes. */
 const MAX_DIRECTORY_DRAWS = 64;
+/** Stands for the size of an operation that writes no data, but changes a directory. */
+const DIRECTORY_CHANGE = 0;
+/** The floor of a write that may use the whole reserve. */
+const NO_FLOOR = (): number => 0;
 
 export class Reserve {
   readonly directory: string;
@@ -106,9 +110,12 @@ export class Reserve {
   async fill(bytes: number): Promise<void> {
     const generation = this.#fillGeneration;
     const shouldGrow = (): boolean => this.bytes < bytes && this.#fillGeneration === generation && !this.#isClosed;
+    // Each step waits in the queue of file operations, so it tests again whether it is still wanted.
+    const growIfStillWanted = async (): Promise<void> => {
+      if (shouldGrow()) return this.#grow(bytes);
+    };
     try {
-      // Each step waits in the queue of file operations, so it tests again whether it is still wanted.
-      while (shouldGrow()) await this.#enqueue(async () => shouldGrow() && this.#grow(bytes));
+      while (shouldGrow()) await this.#enqueue(growIfStillWanted);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
     }
@@ -150,15 +157,15 @@ export class Reserve {
 
   /**
    * Runs `step`, and repeats it after a draw from the reserve while it finds no space. `floor` returns the size that
-   * the reserve must keep. `bytes` is the size of the write, or 0 for an operation on a directory. `drawCount` counts
+   * the reserve must keep. `bytes` is the size of the write. `drawCount` counts
    * the draws that this step has made so far.
    */
-  #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0, drawCount = 0): Promise<T> {
+  #withRoom<T>(step: () => Promise<T>, floor = NO_FLOOR, bytes = DIRECTORY_CHANGE, drawCount = 0): Promise<T> {
     return step().catch(async (error: unknown) => {
       if (!lacksSpace(error)) throw error;
       this.#fillGeneration++;
       this.onShortage();
-      if (bytes === 0 && drawCount === MAX_DIRECTORY_DRAWS) throw error;
+      if (bytes === DIRECTORY_CHANGE && drawCount === MAX_DIRECTORY_DRAWS) throw error;
       const hasDrawn = await this.#enqueue(() => this.#draw(floor(), bytes)).catch(() => false);
       if (!hasDrawn) throw error;
       return this.#withRoom(step, floor, bytes, drawCount + 1);
@@ -177,10 +184,9 @@ export class Reserve {
   /** Wraps a file, so that its writes draw from the reserve when they find no space. */
   #wrapWithDraws(file: DiskFile, path: string, isExisting: boolean): DiskFile {
     const name = path.slice(path.lastIndexOf("/") + 1);
-    // Appends to a segment must leave `logFloor` to the reserve. A new segment is exempt until its first sync, because
-    // freeing a log needs a new segment.
-    let obeysLogFloor = isExisting && SEGMENT.test(name);
+    const isSegment = SEGMENT.test(name);
     const isOwnSnapshot = OWN_SNAPSHOT.test(name);
+    let isComplete = isExisting;
 
     // This file's share of `#unfinishedSnapshotBytes`, which is the sum over all unfinished snapshots.
     let share = 0;
@@ -194,19 +200,12 @@ export class Reserve {
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) => {
         const step = (): Promise<number> => write.call(file, bytes, position);
-        if (obeysLogFloor) return this.#append(step, path, bytes.length);
+        // A segment that is still being created may use the whole reserve, because freeing a log needs a new segment.
+        if (isSegment && isComplete) return this.#append(step, path, bytes.length);
+        if (!isOwnSnapshot) return this.#writeOther(step, NO_FLOOR, bytes.length);
 
-        // Any other write may use the whole reserve, so its floor is 0. A snapshot that has grown too large gets
-        // nothing, which an infinite floor ensures.
-        if (isOwnSnapshot) setShare(position);
-        const isTooLarge = (): boolean => isOwnSnapshot && position + bytes.length > this.maxSnapshotBytes();
-        const retry = (): Promise<number> => this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
-
-        // Try without the reserve first. Before drawing, wait for the appends in flight, which could take the space.
-        return step().catch((error: unknown) => {
-          if (!lacksSpace(error)) throw error;
-          return track(this.#drawingWrites, Promise.allSettled(this.#appends).then(retry));
-        });
+        setShare(position);
+        return this.#writeOther(step, () => this.#snapshotFloor(position + bytes.length), bytes.length);
       };
 
     return {
@@ -215,8 +214,8 @@ export class Reserve {
       write: withDraws(file.write),
       ...(file.writeSynced && { writeSynced: withDraws(file.writeSynced) }),
       sync: () => {
-        // A sync completes a new file. A segment loses its exemption, and a snapshot no longer counts as unfinished.
-        obeysLogFloor = SEGMENT.test(name);
+        // A new file is synced once it is complete.
+        isComplete = true;
         setShare(0);
         return file.sync();
       },
@@ -228,21 +227,40 @@ export class Reserve {
     };
   }
 
+  /** A snapshot may use the whole reserve, unless it has grown too large. It then gets nothing. */
+  #snapshotFloor(snapshotBytes: number): number {
+    return snapshotBytes > this.maxSnapshotBytes() ? Infinity : 0;
+  }
+
+  /** Runs a write that is no append to a log. It tries without the reserve first. */
+  #writeOther(step: () => Promise<number>, floor: () => number, bytes: number): Promise<number> {
+    return step().catch((error: unknown) => {
+      if (!lacksSpace(error)) throw error;
+      // Before drawing, wait for the appends in flight, which could take the space.
+      const retried = Promise.allSettled(this.#appends).then(() => this.#withRoom(step, floor, bytes));
+      return track(this.#drawingWrites, retried);
+    });
+  }
+
   /** Runs an append to a segment, which must leave the space that the next snapshots still need. */
   #append(step: () => Promise<number>, path: string, bytes: number): Promise<number> {
     const floor = (): number => Math.max(0, this.logFloor(path, bytes) - this.#unfinishedSnapshotBytes);
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
     if (floor() === 0) return append();
+    return this.#refillAndAppend(append, floor);
+  }
 
+  /** Refills the reserve up to the floor before an append, so that the append cannot take that space. */
+  #refillAndAppend(append: () => Promise<number>, floor: () => number): Promise<number> {
     // Wait until no other write is drawing. Another may begin during the wait, so test again after it.
-    const appendAfterDrawingWrites = (): Promise<number> => {
-      if (this.#drawingWrites.size > 0) return Promise.allSettled(this.#drawingWrites).then(appendAfterDrawingWrites);
-      // First refill the reserve up to the floor, so that the append cannot take that space. An error of the refill is
-      // no error of the log, so the append goes ahead either way.
-      return track(this.#appends, this.fill(floor()).then(append, append));
-    };
-    return appendAfterDrawingWrites();
+    if (this.#drawingWrites.size > 0) {
+      return Promise.allSettled(this.#drawingWrites).then(() => this.#refillAndAppend(append, floor));
+    }
+
+    // An error of the refill is no error of the log, so the append goes ahead either way.
+    const appended = this.fill(floor()).then(append, append);
+    return track(this.#appends, appended);
   }
 }
 
@@ -271,5 +289,6 @@ function filler(): Uint8Array {
     x ^= x << 5;
     words[i] = x;
   }
-  return (noise = new Uint8Array(words.buffer));
+  noise = new Uint8Array(words.buffer);
+  return noise;
 }

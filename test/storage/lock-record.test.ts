@@ -11,7 +11,7 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi, type
 
 import { realRuntime, type Clock } from "../../runtime/index.js";
 import { lockDirectory } from "../../storage/directory/directory-lock.js";
-import { removeSilentLocks } from "../../storage/directory/lock-record.js";
+import { removeSilentLocks } from "../../storage/directory/doubtful-locks.js";
 import { placeOf } from "../../storage/directory/lock-rule.js";
 import { checkUnlocked, FileWatch, isTakenOver, nodeDisk, openStorage, readStored } from "../../storage/index.js";
 import { needs } from "../harness/platform.js";

@@ -16,6 +16,7 @@ const EXEMPT: Readonly<Record<string, string>> = {
   "runtime/retrying-fs.ts": "it has the retries",
   "storage/node-disk.ts": "it passes Node's callback functions to `retry`",
   "storage/directory/directory-lock.ts": "Windows renames no lock, and a lock's file that remains counts as stale",
+  "storage/directory/doubtful-locks.ts": "it only reads lock records, which are empty on Windows",
   "storage/directory/lock-record.ts": "on Windows its files are empty, and an owner must not block to answer",
   "server/shared/directory.ts": "the next owner removes an announcement that remains",
   "server/shared/lease-ledger.ts": "it writes to an open descriptor",
