@@ -33,7 +33,11 @@ export function withAdvice(error: unknown, advise: (usual: string) => string): u
   if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
   const start = message.lastIndexOf(ADVICE_OPENING);
-  error.message = message.slice(0, start) + visible(advise(message.slice(start)));
+  const description = message.slice(0, start);
+  const usualAdvice = message.slice(start);
+
+  // `visible` escapes control characters, so that a path in the advice cannot disturb a terminal.
+  error.message = description + visible(advise(usualAdvice));
   error.stack = stack.replace(message, () => error.message);
   return error;
 }

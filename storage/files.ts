@@ -69,7 +69,9 @@ export class Directory {
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
-      if (!this.#followsHeldSegment(name) && (await this.#tryToRemove(name))) {
+      const mustWait = this.#followsHeldSegment(name);
+      const isRemoved = mustWait ? false : await this.#tryToRemove(name);
+      if (isRemoved) {
         this.held.delete(name);
       } else if (!name.endsWith(TEMPORARY)) {
         // Remember the file for a later attempt. A temporary file is left to the next start instead, because a new
@@ -175,14 +177,16 @@ function throwUnlessAbsent(error: unknown): void {
 export class NewFile {
   readonly file: DiskFile;
   readonly #directory: Directory;
+  readonly #name: string;
   readonly #path: string;
   readonly #temporary: string;
   #position = 0;
   #isRenamed = false;
 
-  private constructor(directory: Directory, path: string, temporary: string, file: DiskFile) {
+  private constructor(directory: Directory, name: string, temporary: string, file: DiskFile) {
     this.#directory = directory;
-    this.#path = path;
+    this.#name = name;
+    this.#path = directory.pathOf(name);
     this.#temporary = temporary;
     this.file = file;
   }
@@ -191,7 +195,7 @@ export class NewFile {
   static async begin(directory: Directory, name: string, mark = ""): Promise<NewFile> {
     const temporary = directory.pathOf(name + mark + TEMPORARY);
     const open = (): Promise<DiskFile> => directory.disk.open(temporary, "create");
-    return new NewFile(directory, directory.pathOf(name), temporary, await directory.retryable(open));
+    return new NewFile(directory, name, temporary, await directory.retryable(open));
   }
 
   /** Appends a chunk. @throws DiskFullError; the same chunk can be appended again. */
@@ -207,9 +211,8 @@ export class NewFile {
       await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));
       this.#isRenamed = true;
 
-      // If the new file has replaced an obsolete one in `held`, that name must no longer be removed. `held` has bare
-      // names, so cut the directory's prefix off the path.
-      this.#directory.held.delete(this.#path.slice(this.#directory.pathOf("").length));
+      // If the new file has replaced an obsolete one in `held`, that name must no longer be removed.
+      this.#directory.held.delete(this.#name);
     }
     await this.#directory.syncNames();
     return this.file;

@@ -34,7 +34,7 @@ export function parseNames(names: readonly string[]): Names {
   const numbers = (pattern: RegExp): number[] =>
     names
       .filter((name) => pattern.test(name))
-      .map((name) => Number(/\d+/.exec(name)))
+      .map((name) => Number(/\d+/.exec(name)?.[0]))
       .toSorted((a, b) => a - b);
   return {
     segments: numbers(/^wal-\d{16}\.log$/),
@@ -143,7 +143,9 @@ export function encodeFrames(
     bytes.writeUInt32LE(check(payload, 0), at + 4);
     bytes.writeUInt32LE(location.syncedEnd, at + 8);
     // The header's CRC covers the three fields above. Its seed ties the frame to this segment and this file offset.
-    bytes.writeUInt32LE(check(bytes.subarray(at, at + 12), frameSeed(location.salt, location.position + at)), at + 12);
+    const seed = frameSeed(location.salt, location.position + at);
+    const headerCheck = check(bytes.subarray(at, at + 12), seed);
+    bytes.writeUInt32LE(headerCheck, at + 12);
 
     bytes.set(payload, at + FRAME_HEADER_BYTES);
     const end = at + frameBytes(payload.length);

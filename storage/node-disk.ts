@@ -19,9 +19,11 @@ type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 /** Promisifies a callback call. The file handles of fs/promises take twice as long for a small write. */
 function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
-    // Before it rejects, `diagnose` examines the file system, and records the error's cause for later messages.
-    const fail = (cause: Error): void => void diagnose(cause).then(() => reject(cause));
-    start((error, value) => (error ? fail(error) : resolve(value as T)));
+    // `diagnose` examines the file system, and records the error's cause for later messages.
+    const diagnoseAndReject = (cause: Error): void => {
+      void diagnose(cause).then(() => reject(cause));
+    };
+    start((error, value) => (error ? diagnoseAndReject(error) : resolve(value as T)));
   });
 }
 
@@ -128,9 +130,11 @@ class NodeFile implements DiskFile {
     }
     const fd = this.#zerosFd;
     try {
-      this.#allocatedEnd += await callUnlessTakenOver<number>(this.#lockedDirectory, (callback) =>
-        fs.write(fd, ZEROS, 0, bytes, this.#allocatedEnd, callback),
+      const position = this.#allocatedEnd;
+      const written = await callUnlessTakenOver<number>(this.#lockedDirectory, (callback) =>
+        fs.write(fd, ZEROS, 0, bytes, position, callback),
       );
+      this.#allocatedEnd = position + written;
     } catch (error) {
       // Stop preallocating. A full disk is no error here: the real write reports it, or finds space after all.
       this.#hasStoppedPreallocating = true;
@@ -270,13 +274,15 @@ class NodeDisk implements Disk {
 
     const parent = dirname(path);
     const make = (): Promise<void> => call((callback) => fs.mkdir(path, isPrivate ? PRIVATE : SHARED, callback));
+    const retryWithParent = async (error: NodeJS.ErrnoException): Promise<void> => {
+      if (error.code !== "ENOENT" || parent === path) throw error;
+      // A parent that exists is not ours to restrict. /proc exists, and still answers with ENOENT.
+      if (!(await isDirectory(parent))) await this.makeDirectory(parent, isPrivate);
+      await make();
+    };
+
     try {
-      await make().catch(async (error: NodeJS.ErrnoException) => {
-        if (error.code !== "ENOENT" || parent === path) throw error;
-        // A parent that exists is not ours to restrict. /proc exists, and still answers with ENOENT.
-        if (!(await isDirectory(parent))) await this.makeDirectory(parent, isPrivate);
-        await make();
-      });
+      await make().catch(retryWithParent);
     } catch (error) {
       // Another process may have just created the directory.
       if (!(await isDirectory(path))) throw error;

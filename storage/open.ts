@@ -165,17 +165,18 @@ async function recover(
   const cut =
     tornReason === null ? null : { file: path, offset: end, bytes: last.bytes.length - end, reason: tornReason };
 
-  // A crash may have come before the witness learned of the last segment. The witness then has a lower number, or
-  // another salt if it stores salts at all. Update it before any write is acknowledged.
-  if (last.number > witness.newest || salt !== (witness.salt ?? salt)) await witness.note(last.number, salt);
+  // A crash may have come before the witness learned of the last segment. Update it before any write is acknowledged.
+  if (isOutdated(witness, last.number, salt)) await witness.note(last.number, salt);
 
   const wal = new Wal(directory, tools, log, file);
   // The log is sealed if an empty record follows its last write, and so proves that the write was durable.
   wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
 
-  // `awaited` is set if the log ends with the intent to install a snapshot. If that snapshot has reached the disk,
+  // The log may end with the intent to install a snapshot. If that snapshot has reached the disk,
   // append the confirmation (an "arrival" record). Otherwise revoke the intent.
-  if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
+  if (log.lastInstallation !== null) {
+    await wal.append([log.lastInstallation === "arrived" ? encodeArrival() : encodeRevocation()]);
+  }
 
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
   return {
@@ -185,13 +186,20 @@ async function recover(
     recovery: {
       cut,
       removed,
-      lostSnapshot: log.awaited === "never came",
+      lostSnapshot: log.lastInstallation === "never came",
       // This field is deprecated, and always false.
       finishedSnapshot: false,
       ...(setAside.length > 0 && { setAside }),
     },
     paging: paging && createPaging(wal, paging),
   };
+}
+
+/** Whether the witness names an earlier segment than the log's last. A witness need not store the salt. */
+function isOutdated(witness: LogWitness, lastSegment: number, lastSalt: number): boolean {
+  if (lastSegment > witness.newest) return true;
+  const witnessedSalt = witness.salt ?? null;
+  return witnessedSalt !== null && witnessedSalt !== lastSalt;
 }
 
 function createPaging(wal: Wal, { memoryBytes }: PagingOptions): Paging {

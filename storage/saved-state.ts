@@ -53,6 +53,12 @@ function isSame(value: unknown, copy: unknown): boolean {
 const isPlain = (value: unknown): value is Record<string, unknown> =>
   typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype;
 
+/** Returns null for anything but an array or a plain object. */
+function shallowCopyOf(value: unknown): object | null {
+  if (Array.isArray(value)) return [...(value as unknown[])];
+  return isPlain(value) ? { ...value } : null;
+}
+
 interface Element {
   readonly copy: unknown;
   readonly bytes: Uint8Array;
@@ -70,9 +76,9 @@ export class SavedState {
   /** Copies `state`, and reuses the unchanged elements of `previous`, the last save. @throws EncodeError */
   constructor(state: unknown, previous: SavedState | null) {
     try {
-      // Make a shallow copy, in which the long arrays can be emptied. It is null if the state is neither an array nor a
-      // plain object, and such a state is encoded whole.
-      const rest = Array.isArray(state) ? [...(state as unknown[])] : isPlain(state) ? { ...state } : null;
+      // The long arrays are emptied in this copy. If the state is itself an array, its indices serve as its fields. A
+      // state that cannot be copied is encoded whole.
+      const rest = shallowCopyOf(state);
 
       let size = 0;
       for (const [field, value] of Object.entries(rest ?? {})) {

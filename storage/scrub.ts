@@ -33,7 +33,8 @@ export async function scrub(directory: Directory, wal: Wal, snapshots: Snapshots
     const damage = await examine(directory, name, (path, file) => checkSegment(path, file, segment, pace));
     // Compaction may have removed the file, or be about to.
     const isCovered = wal.segments.some(
-      ({ sequence, start }) => sequence > segment.sequence && start <= wal.droppableTo(snapshotIndex()),
+      ({ sequence, previousLastIndex }) =>
+        sequence > segment.sequence && previousLastIndex <= wal.droppableTo(snapshotIndex()),
     );
     if (damage !== null && !isCovered) directory.noteDamage(name, damage);
   }

@@ -52,6 +52,12 @@ interface Callbacks {
   readonly noteClosedEnd?: ((end: ClosedEnd) => Promise<void>) | undefined;
 }
 
+/** Returns a model of the log that keeps, of each entry, only its size. */
+function sizesOnly(): Contents<number> {
+  const sizeOfKept = (size: number): number => size;
+  return new Contents<number>(sizeOfRow, sizeOfKept);
+}
+
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
   readonly [Internal.paging]: Paging | undefined;
@@ -111,8 +117,7 @@ export class WalStorage implements DurableStorage {
     this.#loaded = state;
     this.#snapshots = recovered.snapshots;
 
-    // Keep only the size of each entry. The second function measures what is kept, which here is that size itself.
-    this.#entrySizes = new Contents<number>(sizeOfRow, (size) => size);
+    this.#entrySizes = sizesOnly();
     this.#entrySizes.note(wholeOf(state));
 
     this.#spaceWaits = new Pauses(runtime.clock);
@@ -214,7 +219,7 @@ export class WalStorage implements DurableStorage {
 
   /** The highest index in the closed segments, or null while `shrink` waits for the active one to be closed too. */
   get closedIndex(): number | null {
-    return this.#isShrinking ? null : this.#wal.active.start;
+    return this.#isShrinking ? null : this.#wal.active.previousLastIndex;
   }
 
   get isBusy(): boolean {
@@ -226,11 +231,11 @@ export class WalStorage implements DurableStorage {
     if (this.#health.state === "failed") return done(this.#health.error);
     if (this.#closing !== null) return done(new StorageClosedError(this.#directory.path));
 
-    // `note` applies the write to the sizes, and returns the bytes of its new entries. A write may also carry a chunk
-    // of a snapshot that is arriving from another server.
-    const bytes = this.#entrySizes.note(write) + (chunkOf(write)?.bytes.length ?? 0);
+    const addedEntryBytes = this.#entrySizes.note(write);
+    // A write may also carry a chunk of a snapshot that is arriving from another server.
+    const chunkBytes = chunkOf(write)?.bytes.length ?? 0;
     this.#loaded = null;
-    this.#queue.push({ write, done, bytes, since: this.#runtime.clock.now() });
+    this.#queue.push({ write, done, bytes: addedEntryBytes + chunkBytes, since: this.#runtime.clock.now() });
     this.#writing ??= this.#tickEnd().then(() => this.#writeAll());
 
     // A snapshot lets compaction free space, so on a full disk retry at once.
@@ -273,7 +278,8 @@ export class WalStorage implements DurableStorage {
         this.#queue = [...this.#group, ...this.#queue];
         this.#group = [];
         this.#setHealth({ state: "full", error });
-        if (!(await this.#waitForSpace())) return this.#rejectPending(error);
+        const mayRetry = await this.#waitForSpace();
+        if (!mayRetry) return this.#rejectPending(error);
         await this.#queueCleanup();
         continue;
       }
@@ -300,7 +306,7 @@ export class WalStorage implements DurableStorage {
    */
   #formNextGroup(): void {
     // An unfinished installation whose snapshot is saved can no longer be revoked, so it must be finished unchanged.
-    const mustKeepQueue = this.#loggedIntent !== null && this.#loggedIntent.snapshot === this.#snapshots.newest;
+    const mustKeepQueue = this.#loggedIntent !== null && this.#isSaved(this.#loggedIntent.snapshot);
     const wantsFold = this.#health.state === "full" || hasTwoInstallations(this.#queue);
     const queue = wantsFold && !mustKeepQueue ? foldIntoSnapshot(advanceSnapshot(this.#queue)) : this.#queue;
 
@@ -341,16 +347,18 @@ export class WalStorage implements DurableStorage {
 
   async #writeGroup(): Promise<void> {
     const writes = this.#group.map(({ write }) => write);
-    // A group is never empty. `folded` has the earlier writes that were merged into its first write, if any were.
-    const [{ write: first, folded = [] }] = this.#group as [PendingWrite];
+    // A group is never empty.
+    const first = this.#group[0] as PendingWrite;
     for (const chunk of chunksIn(this.#group)) await this.#snapshots.receive(chunk);
 
     // The installation of a snapshot from another server (`isForeign`) is always alone in its group.
-    if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot, folded);
+    if (first.write.isForeign && first.write.snapshot !== null) {
+      return this.#installSnapshot(first.write, first.write.snapshot, first.folded ?? []);
+    }
 
     // Any other snapshot is a local one, which is saved in the background.
     await this.#append(writes, this.#limits.recordBytes);
-    this.#wal.note(writes);
+    this.#wal.advanceEnd(writes);
     const snapshot = writes.findLast((write) => write.snapshot !== null)?.snapshot;
     if (snapshot) this.#saveLater(snapshot);
   }
@@ -372,7 +380,7 @@ export class WalStorage implements DurableStorage {
   /**
    * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log an
    * arrival record, which confirms that the snapshot is on the disk. After a crash before the snapshot is saved, the
-   * intent record has no effect.
+   * intent record has no effect. `folded` has the earlier writes that take effect together with this one.
    */
   async #installSnapshot(
     write: StorageWrite,
@@ -396,14 +404,19 @@ export class WalStorage implements DurableStorage {
     this.#loggedIntent = write;
 
     // Step 2: save the snapshot, unless an earlier attempt has done so.
-    if (this.#snapshots.newest !== snapshot) await this.#snapshots.save(snapshot);
+    if (!this.#isSaved(snapshot)) await this.#snapshots.save(snapshot);
 
     // Step 3: log the arrival record. This bypasses `#append`, which might rotate: the base record, with which a new
     // segment begins, would not include the snapshot yet.
     await this.#wal.append([encodeArrival()]);
-    this.#wal.note(writes);
+    this.#wal.advanceEnd(writes);
     await this.#afterSnapshotSaved();
     this.#loggedIntent = null;
+  }
+
+  /** Whether this is the newest snapshot on disk. */
+  #isSaved(snapshot: StoredSnapshot | null): boolean {
+    return snapshot === this.#snapshots.newest;
   }
 
   /** Takes a snapshot: streams its chunks to a temporary file, which a later `write` commits. See `Storage.take`. */
@@ -416,22 +429,22 @@ export class WalStorage implements DurableStorage {
   async #streamSnapshot(index: number, chunks: AsyncIterable<Uint8Array>, isScratch: boolean): Promise<SnapshotBlob> {
     await this.#taking;
 
-    // `#whileOpen` stores here an error that came from reading `chunks`. Only an error of the disk fails the storage.
-    const chunkFailure: { error?: unknown } = {};
+    // Only an error of the disk fails the storage, so remember one that comes from the source of the chunks.
+    let sourceError: unknown;
+    const source = this.#whileOpen(chunks, (error) => {
+      sourceError = error;
+    });
     try {
-      return await this.#snapshots.take(index, this.#whileOpen(chunks, chunkFailure), isScratch);
+      return await this.#snapshots.take(index, source, isScratch);
     } catch (error) {
-      if (error instanceof DiskFullError || error === chunkFailure.error) throw error;
+      if (error instanceof DiskFullError || error === sourceError) throw error;
       this.#fail(error);
       throw (this.#health as { error: DiskFailedError }).error;
     }
   }
 
-  /**
-   * Yields a snapshot's chunks until the storage closes or fails. If it throws, it also stores the error in
-   * `chunkFailure`.
-   */
-  async *#whileOpen(chunks: AsyncIterable<Uint8Array>, chunkFailure: { error?: unknown }): AsyncGenerator<Uint8Array> {
+  /** Yields a snapshot's chunks until the storage closes or fails. It calls `onError` before it throws. */
+  async *#whileOpen(chunks: AsyncIterable<Uint8Array>, onError: (error: unknown) => void): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of chunks) {
         if (this.#closing !== null) throw new StorageClosedError(this.#directory.path);
@@ -439,7 +452,7 @@ export class WalStorage implements DurableStorage {
         yield chunk;
       }
     } catch (error) {
-      chunkFailure.error = error;
+      onError(error);
       throw error;
     }
   }
@@ -458,7 +471,8 @@ export class WalStorage implements DurableStorage {
         } catch (error) {
           if (!(error instanceof DiskFullError)) throw error;
           // No space for the snapshot. The log has every entry, so retry; only an append without space reports "full".
-          if (!(await this.#waitForSpace())) return;
+          const mayRetry = await this.#waitForSpace();
+          if (!mayRetry) return;
           continue;
         }
         if (this.#nextSnapshot === snapshot) this.#nextSnapshot = null;
@@ -496,6 +510,8 @@ export class WalStorage implements DurableStorage {
   async #cleanUpNow(): Promise<void> {
     const { held } = this.#directory;
     try {
+      // Entries that are kept for lagging followers would stop a full disk from freeing space, and a damaged segment
+      // from being moved aside.
       if (this.#health.state === "full" || this.#directory.damaged.size > 0) this.#wal.endRetention();
       if (held.size > 0) await this.#directory.remove([...held]);
       await this.#snapshots.removeOld();

@@ -58,7 +58,7 @@ export const PLAIN_FILE: number = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 export const BESIDE_LOCK: RegExp = /^lock-\d+-[0-9a-f]{12}\.sock\.(on|ask|yes)-/;
 
 /**
- * The file names of this process's locks, including those of another copy of kvraft in it. The pid in a name proves
+ * The file names of this process's locks, including those taken before a hot reload. The pid in a name proves
  * nothing, because a process in another container may have it too.
  */
 export const ownLockNames = (): Set<string> => processWide("directoryLocks", () => new Set());

@@ -58,22 +58,31 @@ export class LogReader {
 
   /** Records where the entries of `writes` lie on disk: in the records that have just been `appended`. */
   note(appended: Extent, writes: readonly StorageWrite[]): void {
-    let extent = this.#newest;
-    const isAdjacent = extent?.sequence === appended.sequence && extent.end === appended.start;
-    if (extent !== null && isAdjacent && extent.end - extent.start < EXTENT_BYTES) {
-      extent.end = appended.end;
-    } else {
-      extent = this.#newest = appended;
-    }
+    const extent = this.#mergeIntoNewest(appended);
 
     // A snapshot from another server (`isForeign`) replaces the entries that it covers.
-    for (const { snapshot, isForeign } of writes) if (isForeign && snapshot !== null) this.forget(snapshot.index);
+    for (const { snapshot, isForeign } of writes) {
+      if (isForeign && snapshot !== null) this.forget(snapshot.index);
+    }
+
     for (const { firstIndex, rows } of writes) {
       // Skip the entries up to `base`, which have been compacted.
       for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++) {
         if (rows[i] !== undefined) this.#extents.set(firstIndex + i, extent);
       }
     }
+  }
+
+  /** Extends the newest extent if it is small and `appended` follows it. Returns the extent that holds `appended`. */
+  #mergeIntoNewest(appended: Extent): Extent {
+    const newest = this.#newest;
+    const isAdjacent = newest !== null && newest.sequence === appended.sequence && newest.end === appended.start;
+    if (isAdjacent && newest.end - newest.start < EXTENT_BYTES) {
+      newest.end = appended.end;
+      return newest;
+    }
+    this.#newest = appended;
+    return appended;
   }
 
   /** Forgets the entries up to `index`. Call it before their segments are removed. */
@@ -93,17 +102,19 @@ export class LogReader {
     let loaded: Loaded | undefined;
     for (let index = from; index <= to; index++) {
       const extent = this.#extents.at(index);
+      if (extent === undefined) {
+        rows.push(undefined);
+        continue;
+      }
 
       // Consecutive entries usually share an extent. Load again only if this entry lies in another extent than the
       // previous one, or if the extent has grown since it was loaded.
-      if (extent !== undefined && (loaded?.extent !== extent || loaded.end !== extent.end)) {
+      if (loaded?.extent !== extent || loaded.end !== extent.end) {
         const { end } = extent;
         const cached = this.#cache.find((each) => each.extent === extent && each.end === end);
         loaded = cached ?? { extent, end, rows: await this.#load(extent, index) };
       }
-
-      // An entry without an extent is not stored, and becomes undefined.
-      rows.push(extent && loaded?.rows.get(index));
+      rows.push(loaded.rows.get(index));
     }
     if (loaded !== undefined) this.#remember(loaded);
     return rows;
@@ -111,11 +122,14 @@ export class LogReader {
 
   /** Puts an extent first in the cache, and keeps the older ones until their total exceeds `CACHE_BYTES`. */
   #remember(newest: Loaded): void {
+    const kept = [newest];
     let bytes = 0;
-    /** Adds an extent to the running total, and returns whether that total is still within the limit. */
-    const chargeToCache = ({ extent, end }: Loaded): boolean =>
-      (bytes += Math.max(end - extent.start, MIN_CACHED_BYTES)) <= CACHE_BYTES;
-    this.#cache = [newest, ...this.#cache.filter((each) => each.extent !== newest.extent && chargeToCache(each))];
+    for (const older of this.#cache) {
+      if (older.extent === newest.extent) continue;
+      bytes += Math.max(older.end - older.extent.start, MIN_CACHED_BYTES);
+      if (bytes <= CACHE_BYTES) kept.push(older);
+    }
+    this.#cache = kept;
   }
 
   async #load(extent: Extent, index: number): Promise<Map<number, Row>> {
@@ -141,7 +155,9 @@ export class LogReader {
     for (let at = 0; at < end - start;) {
       const frame = decodeFrame(bytes, at, salt, this.#checksum, start);
       if (typeof frame === "string") throw new CorruptLogError(path, start + at, frame);
-      for (const { firstIndex, rows } of decodeRecord(frame.payload)?.changes ?? []) {
+      // A revocation decodes to null, and has no entries.
+      const changes = decodeRecord(frame.payload)?.changes ?? [];
+      for (const { firstIndex, rows } of changes) {
         for (const [i, row] of rows.entries()) found.set(firstIndex + i, row as Row);
       }
       at = frame.end;

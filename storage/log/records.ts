@@ -39,6 +39,9 @@ export interface LogRecord {
 
 /** Marks a record that revokes the previous one, because the snapshot that it depends on never reached the disk. */
 const REVOKES = -1;
+const NEEDS_NO_SNAPSHOT = 0;
+/** No entry has this index, so no entry continues a run that expects it. */
+const NO_RUN = -1;
 
 export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =>
   encode([lastIndex, previousEnd, head], "record");
@@ -49,7 +52,7 @@ export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
  * Encodes an arrival record, which confirms that the snapshot that the previous record needs has reached the disk. From
  * then on, a missing snapshot is corruption. It is an empty record: it needs no snapshot, and has no changes.
  */
-export const encodeArrival = (): Uint8Array => encode([0], "record");
+export const encodeArrival = (): Uint8Array => encode([NEEDS_NO_SNAPSHOT], "record");
 
 /**
  * Encodes a seal, the empty record that is appended to an idle log. Each record's frame stores how much of the file was
@@ -66,24 +69,23 @@ export const isSeal = (payload: Uint8Array): boolean => Buffer.compare(payload, 
 export function* encodeWrites(
   writes: Iterable<StorageWrite>,
   maxRecordBytes: number,
-  needs = 0,
+  needs: number = NEEDS_NO_SNAPSHOT,
 ): Generator<Uint8Array> {
   let record: unknown[] = [needs];
   let bytes = 0;
 
   // A change holds a run of consecutive entries. `run` is the array inside the record's last change, so pushing to it
-  // extends that change. `nextIndex` is the index that continues the run, or -1 if the record has no change yet.
+  // extends that change. `nextIndex` is the index that continues the run.
   let run: Row[] = [];
-  let nextIndex = -1;
-  const beginChange = (head: Row | null, cutFrom: number, firstIndex: number): void => {
-    run = [];
-    nextIndex = firstIndex;
-    record.push([head, cutFrom, firstIndex, run]);
-  };
+  let nextIndex = NO_RUN;
 
   for (const { head, cutFrom, firstIndex, rows } of writes) {
     // `cutFrom` is the index from which the write truncates the log, or 0 if it does not.
-    if (head !== null || cutFrom > 0) beginChange(head, cutFrom, firstIndex);
+    if (head !== null || cutFrom > 0) {
+      run = addChange(record, head, cutFrom, firstIndex);
+      nextIndex = firstIndex;
+    }
+
     let index = firstIndex;
     for (const row of rows) {
       // An undefined row leaves the entry at its index unchanged. It is not encoded, and so ends the run.
@@ -93,18 +95,26 @@ export function* encodeWrites(
           yield encode(record, "record");
           record = [needs];
           bytes = 0;
-          nextIndex = -1;
+          nextIndex = NO_RUN;
         }
 
-        if (index !== nextIndex) beginChange(null, 0, index);
+        if (index !== nextIndex) run = addChange(record, null, 0, index);
+        // An engine may pass an entry as an object, which `fieldsOf` turns into a tuple.
         run.push(fieldsOf(row));
         bytes += size;
-        nextIndex++;
+        nextIndex = index + 1;
       }
       index++;
     }
   }
   if (record.length > 1 || needs > 0) yield encode(record, "record");
+}
+
+/** Adds a change to a record, and returns the change's empty array of entries. */
+function addChange(record: unknown[], head: Row | null, cutFrom: number, firstIndex: number): Row[] {
+  const entries: Row[] = [];
+  record.push([head, cutFrom, firstIndex, entries]);
+  return entries;
 }
 
 /** Decodes the first record of a segment. @throws Error if the payload is not a base record. */

@@ -13,7 +13,7 @@
 import { Contents, sizeOf } from "../contents.js";
 import { CorruptLogError } from "../errors.js";
 import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "../format.js";
-import { type Checksum, fieldsOf, type Row } from "../types.js";
+import { type Checksum, fieldsOf, type Packed, type Row } from "../types.js";
 import type { Extent } from "./log-reader.js";
 import { RECORDS_PER_HEAP_CHECK, type PagedReplay } from "./paged-replay.js";
 import { decodeBase, decodeRecord, isSeal, type LogRecord } from "./records.js";
@@ -125,8 +125,10 @@ export class Replay {
   constructor(snapshotIndex: number, paged?: PagedReplay) {
     this.#snapshotIndex = snapshotIndex;
     this.#paged = paged;
-    // With paging, `keep` may replace an entry's payload by a placeholder to save memory. Otherwise entries stay whole.
-    this.contents = new Contents<Row>((row) => paged?.keep(fieldsOf(row)) ?? fieldsOf(row), sizeOf, snapshotIndex);
+
+    // Paging (../paging.ts) saves memory by leaving payloads on disk, so `paged` may keep an entry without its payload.
+    const keep = (row: Row | Packed): Row => (paged === undefined ? fieldsOf(row) : paged.keep(fieldsOf(row)));
+    this.contents = new Contents<Row>(keep, sizeOf, snapshotIndex);
   }
 
   /**
@@ -153,13 +155,18 @@ export class Replay {
       const extent = { sequence, salt, start: offset, end: offset + frameBytes(payload.length) };
       const record = parseFrame(file, offset, () => decodeRecord(payload));
 
-      // There are three kinds of record:
-      //   a revocation (null)         drops the pending record
-      //   one that needs a snapshot   applies the pending record, and becomes pending itself
-      //   an ordinary one             applies the pending record, and is applied itself
-      if (record !== null) this.#applyPending();
-      this.#pending = record?.needs ? { ...record, file, extent } : null;
-      if (record?.needs === 0) this.#apply(record, extent);
+      // A revocation, which decodes to null, drops the pending record. Any other record confirms it.
+      if (record === null) {
+        this.#pending = null;
+        continue;
+      }
+      this.#applyPending();
+
+      if (record.needs > 0) {
+        this.#pending = { ...record, file, extent };
+      } else {
+        this.#apply(record, extent);
+      }
     }
     return lastIndex;
   }
@@ -174,11 +181,15 @@ export class Replay {
     const last = this.#pending;
     const isRevoked = last !== null && last.needs > this.#snapshotIndex;
     if (!isRevoked) this.#applyPending();
+    this.#requireLogToReachSnapshot();
 
-    // The log must reach its snapshot. If it does, return the outcome, which is null if no record was pending.
+    if (last === null) return null;
+    return isRevoked ? "never came" : "arrived";
+  }
+
+  #requireLogToReachSnapshot(): void {
     const { lastIndex } = this.contents;
-    if (lastIndex >= this.#snapshotIndex) return last && (isRevoked ? "never came" : "arrived");
-
+    if (lastIndex >= this.#snapshotIndex) return;
     const { file, end } = this.#previous as ScannedSegment;
     throw new CorruptLogError(
       file,

@@ -24,7 +24,7 @@ export interface Segment {
    */
   bytes: number;
   /** The highest entry index in all earlier segments. */
-  readonly start: number;
+  readonly previousLastIndex: number;
 }
 
 /** The WAL's injected dependencies, which keep it free of its own clock and randomness. */
@@ -78,7 +78,9 @@ export class Wal {
   /** Where the log ends if it is closed now. */
   get closedEnd(): ClosedEnd {
     const { sequence, bytes } = this.active;
-    return { segment: sequence, bytes, term: termIn(this.#end.head ?? []) ?? 0 };
+    const hardState = this.#end.head;
+    const term = hardState === null ? null : termIn(hardState);
+    return { segment: sequence, bytes, term: term ?? 0 };
   }
 
   /**
@@ -92,9 +94,11 @@ export class Wal {
     const location = { position: start, syncedEnd: start, salt: active.salt };
     const frames = encodeFrames(payloads, location, this.#tools.checksum);
     const { writeSynced } = this.#file;
+    // Some files have a write that also syncs, which saves the separate sync below.
+    const writer = writeSynced === undefined ? this.#file : { write: writeSynced };
     let begun = this.#tools.now();
     try {
-      await writeAll(writeSynced === undefined ? this.#file : { write: writeSynced }, frames, start);
+      await writeAll(writer, frames, start);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       await truncateDurably(this.#file, start);
@@ -124,7 +128,7 @@ export class Wal {
   }
 
   /** Advances the hard state and highest index past writes that have become durable. */
-  note(writes: readonly StorageWrite[]): void {
+  advanceEnd(writes: readonly StorageWrite[]): void {
     let { head, lastIndex } = this.#end;
     for (const write of writes) {
       head = write.head ?? head;
@@ -173,9 +177,11 @@ export class Wal {
    */
   async dropCovered(snapshotIndex: number): Promise<void> {
     const index = this.droppableTo(snapshotIndex);
-    while (this.segments.length > 1 && (this.segments.at(1) as Segment).start <= index) {
-      this.reader?.forget((this.segments.at(1) as Segment).start);
-      await this.#directory.remove([segmentName((this.segments[0] as Segment).sequence)]);
+    while (this.segments.length > 1) {
+      const [oldest, next] = this.segments as [Segment, Segment, ...Segment[]];
+      if (next.previousLastIndex > index) return;
+      this.reader?.forget(next.previousLastIndex);
+      await this.#directory.remove([segmentName(oldest.sequence)]);
       this.segments.shift();
     }
   }
@@ -208,7 +214,12 @@ export async function createSegment(
   base: Base,
   records: Iterable<Uint8Array> = [],
 ): Promise<{ segment: Segment; file: DiskFile }> {
-  const segment: Segment = { sequence, salt: tools.randomSalt(), bytes: HEADER_BYTES, start: base.lastIndex };
+  const segment: Segment = {
+    sequence,
+    salt: tools.randomSalt(),
+    bytes: HEADER_BYTES,
+    previousLastIndex: base.lastIndex,
+  };
   const chunks = contentOf(segment, [[encodeBase(base)], records], tools.checksum);
   return { segment, file: await directory.create(segmentName(sequence), chunks) };
 }

@@ -75,18 +75,22 @@ export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const mustPrecede = ({ write }: PendingWrite): boolean =>
     write.snapshot !== null || isCovered(write.cutFrom) || (write.rows.length > 0 && isCovered(write.firstIndex));
   const withoutSnapshot = queue.with(at, { ...last, write: { ...last.write, snapshot: null } });
-  const splitAt = Math.max(0, withoutSnapshot.slice(0, at + 1).findLastIndex(mustPrecede));
+  const lastToPrecede = withoutSnapshot.slice(0, at + 1).findLastIndex(mustPrecede);
+  const splitAt = lastToPrecede === -1 ? 0 : lastToPrecede;
   const toSplit = withoutSnapshot[splitAt] as PendingWrite;
 
-  // Split that write in two: the covered entries with the snapshot, and then the remaining entries.
+  // Split that write in two: the covered entries with the snapshot, and then the remaining entries. If the write has a
+  // snapshot of its own, that one is older, and is superseded.
   const { firstIndex, rows } = toSplit.write;
   const coveredCount = Math.max(0, snapshot.index + 1 - firstIndex);
   const coveredPart = { ...toSplit.write, rows: rows.slice(0, coveredCount), snapshot, isForeign: false };
   const remainingPart = { ...NO_CHANGE, firstIndex: firstIndex + coveredCount, rows: rows.slice(coveredCount) };
 
-  // Only the second half calls the caller's `done`, and only the first half keeps the `folded` writes.
+  // Only the second half calls the caller's `done`, and only the first half keeps the `folded` writes. Both keep the
+  // whole write's `bytes`, which is only used to size groups and for statistics.
   const firstHalf = { ...toSplit, write: coveredPart, done: (): void => {} };
-  return withoutSnapshot.toSpliced(splitAt, 1, firstHalf, { ...toSplit, write: remainingPart, folded: [] });
+  const secondHalf = { ...toSplit, write: remainingPart, folded: [] };
+  return withoutSnapshot.toSpliced(splitAt, 1, firstHalf, secondHalf);
 }
 
 /**
@@ -100,7 +104,9 @@ export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
 export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const at = queue.findLastIndex(({ write }) => write.snapshot !== null);
   const last = queue[at];
-  if (last === undefined || last.write.snapshot === null || (last.write.isForeign && at === 0)) return queue;
+  if (last === undefined || last.write.snapshot === null) return queue;
+  // An installation at the front of the queue has no earlier writes to take in.
+  if (last.write.isForeign && at === 0) return queue;
   const { snapshot } = last.write;
 
   const withoutCovered = (write: StorageWrite): StorageWrite => ({

@@ -44,11 +44,18 @@ export class DeferredStorage implements DurableStorage {
   constructor(dir: string, lock: DiskLock, paging?: PagingOptions) {
     this[Internal.paging] = paging && {
       memoryBytes: paging.memoryBytes,
-      read: async (from, to) => (await this.#inner?.[Internal.paging]?.read(from, to)) ?? [],
-      retainAfter: (index) => this.#inner?.[Internal.paging]?.retainAfter(index),
+      read: async (from, to) => {
+        const rows = await this.#innerPaging?.read(from, to);
+        return rows ?? [];
+      },
+      retainAfter: (index) => this.#innerPaging?.retainAfter(index),
     };
     this.#dir = dir;
     this.#lock = lock;
+  }
+
+  get #innerPaging(): Paging | undefined {
+    return this.#inner?.[Internal.paging];
   }
 
   /**

@@ -148,8 +148,7 @@ function inspectSnapshot({ name, number, content, problem }: Omit<Found<StoredSn
 function inspectSegment({ name, bytes, content, problem }: Found<ScannedSegment>): InspectedSegment {
   const indices: number[] = [];
   const terms: number[] = [];
-  // Skip the first frame, which is the base record. A segment that is unreadable, or of format 1, shows no entries.
-  for (const { payload } of content?.version === 1 ? [] : (content?.frames.slice(1) ?? [])) {
+  for (const { payload } of framesWithEntries(content)) {
     for (const { firstIndex, rows } of decodeRecord(payload)?.changes ?? []) {
       for (const [i, row] of rows.entries()) {
         indices.push(firstIndex + i);
@@ -171,6 +170,12 @@ function inspectSegment({ name, bytes, content, problem }: Found<ScannedSegment>
   };
 }
 
+/** Returns the frames after the base record. A segment that is unreadable, or of format 1, shows no entries. */
+function framesWithEntries(segment: ScannedSegment | null): ScannedSegment["frames"] {
+  if (segment === null || segment.version === 1) return [];
+  return segment.frames.slice(1);
+}
+
 function rangeOf(numbers: readonly number[]): Range | null {
   if (numbers.length === 0) return null;
   return [numbers.reduce((a, b) => Math.min(a, b)), numbers.reduce((a, b) => Math.max(a, b))];
@@ -185,9 +190,11 @@ export function formatInspection(inspection: Findings): string {
   const lines = [`data directory ${dir}${engine === null ? "" : `, engine ${engine}`}`];
 
   for (const { file, index, term, bytes, problem: damage } of snapshots) {
-    lines.push(
-      `${file}  ${damage ? `BAD: ${damage.message}` : `up to entry ${index} of ${termWord} ${term}, ${bytes} bytes of data`}`,
-    );
+    if (damage) {
+      lines.push(`${file}  BAD: ${damage.message}`);
+    } else {
+      lines.push(`${file}  up to entry ${index} of ${termWord} ${term}, ${bytes} bytes of data`);
+    }
   }
 
   for (const { file, bytes, records, entries, indices, terms, torn, isLeftover, problem: damage } of segments) {

@@ -81,9 +81,10 @@ export async function readStored(
   witness: Witnessed = NO_WITNESS,
   onDamage?: (error: CorruptLogError) => void,
 ): Promise<StoredState> {
-  let unreadable: CorruptLogError | undefined;
-  const onUnreadable = (file: string, offset: number): void =>
-    void (unreadable ??= new CorruptLogError(file, offset, "the disk cannot read that sector"));
+  let firstBadSector: CorruptLogError | undefined;
+  const onUnreadable = (file: string, offset: number): void => {
+    firstBadSector ??= new CorruptLogError(file, offset, "the disk cannot read that sector");
+  };
   const directory = new Directory(dir, onDamage === undefined ? nodeDisk : skippingBadSectors(nodeDisk, onUnreadable));
   try {
     await checkUnlocked(dir);
@@ -92,23 +93,25 @@ export async function readStored(
     // The server may have started meanwhile.
     await checkUnlocked(dir);
 
-    const problem = problemOf(directory, found, witness);
-    // Turn missing segments into a CorruptLogError, which is the kind of error that can be salvaged. If the survey has
-    // found a problem in the remaining files, report that problem instead.
-    const damage =
-      problem instanceof MissingLogError
-        ? (found.problem ?? new CorruptLogError(problem.file, 0, "the file is missing"))
-        : problem;
-    if (damage instanceof CorruptLogError && onDamage !== undefined) {
-      onDamage(unreadable ?? damage);
+    const problem = problemToReport(directory, found, witness);
+    if (problem instanceof CorruptLogError && onDamage !== undefined) {
+      onDamage(firstBadSector ?? problem);
       return salvage(found);
     }
-    if (damage !== null) throw damage;
+    if (problem !== null) throw problem;
 
     // An unreadable sector at the end of the log looks like a torn tail, but may hold acknowledged writes.
-    if (unreadable !== undefined) onDamage?.(unreadable);
+    if (firstBadSector !== undefined) onDamage?.(firstBadSector);
     return await stateOf(directory, found, upgrade);
   } catch (error) {
     throw error instanceof KvraftError ? error : new DiskFailedError(dir, error);
   }
+}
+
+/** Like `problemOf`, but missing segments give a CorruptLogError, which is the kind of error that can be salvaged. */
+function problemToReport(directory: Directory, found: Survey, witness: Witnessed): KvraftError | null {
+  const problem = problemOf(directory, found, witness);
+  if (!(problem instanceof MissingLogError)) return problem;
+  // If the remaining files have a problem too, report that one.
+  return found.problem ?? new CorruptLogError(problem.file, 0, "the file is missing");
 }

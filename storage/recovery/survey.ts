@@ -38,7 +38,7 @@ export interface FoundLog extends LogEnd {
    * The fate of the snapshot that the last WAL record was waiting for: "arrived" if it reached the disk, or else "never
    * came". It is null unless that record began a snapshot installation. See `Replay.finish`.
    */
-  readonly awaited: ReturnType<Replay["finish"]>;
+  readonly lastInstallation: ReturnType<Replay["finish"]>;
   /** Reads the entries back. It exists only with paging. */
   readonly reader: LogReader | undefined;
 }
@@ -96,62 +96,121 @@ export async function survey(
   }
 
   // Scan the segments, oldest first, and replay each on top of the newest snapshot.
-  const oldSegments: Found<ScannedSegment>[] = [];
-  const segments: Found<ScannedSegment>[] = [];
-  const beginReplay = (): SegmentReplay => new SegmentReplay(directory, check, newest?.snapshot ?? null, paging);
-  let replay = beginReplay();
-  const leftovers: number[] = [];
-  const snapshotIndex = newest?.snapshot.index;
+  const sorter = new SegmentSorter(directory, check, newest?.snapshot ?? null, paging);
   for (const sequence of names.segments) {
-    // A segment should have the number after its predecessor's. The first has no predecessor, so its own number is
-    // right.
-    const expected = ((segments.at(-1) ?? oldSegments.at(-1))?.number ?? sequence - 1) + 1;
-    const parse = (file: string, bytes: Buffer): ScannedSegment => {
-      const scanned = scanSegment(file, bytes, sequence, check, paging?.checkHeap);
-      if (sequence === expected || canBeginLog(scanned, snapshotIndex)) return scanned;
-      throw new CorruptLogError(directory.pathOf(segmentName(expected)), 0, "the file is missing");
-    };
-    const segment = await examine(directory, segmentName(sequence), sequence, parse);
+    const scan = (file: string, bytes: Buffer): ScannedSegment => sorter.scan(file, bytes, sequence);
+    const segment = await examine(directory, segmentName(sequence), sequence, scan);
     onSegment?.(segment);
-
-    // version-1.ts replays the segments of format 1. All earlier segments count as old too, including unreadable ones,
-    // whose format is unknown. The replay of the current format begins after them.
-    if (segment.content?.version === 1) {
-      oldSegments.push(...segments.splice(0), segment);
-      replay = beginReplay();
-      continue;
-    }
-
-    // Try to continue the log with this segment. That reveals a break: a gap in the numbers, or a failed replay. If the
-    // segment can begin the log by itself, all earlier segments become leftovers, and a new replay starts with it.
-    replay.add(segment);
-    const followsBreak = sequence !== expected || replay.hasFailed;
-    if (followsBreak && replay.mayRestart && segment.content !== null && canBeginLog(segment.content, snapshotIndex)) {
-      for (const { number } of [...oldSegments.splice(0), ...segments.splice(0)]) leftovers.push(number);
-      replay = beginReplay();
-      replay.add(segment);
-    }
-
-    // With paging, bound the memory: only this segment and the one before it keep their bytes.
-    const older = segments.at(-2);
-    if (paging !== undefined && older !== undefined) segments[segments.length - 2] = withoutBytes(older);
-    segments.push(segment);
+    sorter.add(segment);
   }
+  const { oldSegments, segments, leftovers, replay } = sorter;
 
   const close = async (): Promise<void> => {
     for (const file of files) await file.close();
   };
   const found = { names, snapshots, newest, oldSegments, segments, leftovers, close };
+  const snapshotProblem = snapshots.at(-1)?.problem;
+  if (snapshotProblem) return { ...found, log: null, problem: snapshotProblem };
+
+  // A new directory has no log yet, and neither has one of format 1. A snapshot without any segment is damage, which
+  // `finish` reports.
   const hasNoSnapshots = names.snapshots.length + names.oldSnapshots.length === 0;
+  const hasNoLog = segments.length === 0 && (hasNoSnapshots || oldSegments.length > 0);
   try {
-    const snapshot = snapshots.at(-1);
-    if (snapshot?.problem) throw snapshot.problem;
-    // A new directory has no log yet, and neither has one of format 1. A snapshot without any segment is damage, which
-    // `finish` reports.
-    const hasNoLog = segments.length === 0 && (hasNoSnapshots || oldSegments.length > 0);
     return { ...found, log: hasNoLog ? null : await replay.finish(), problem: null };
   } catch (error) {
     return { ...found, log: null, problem: asProblem(error, directory.path) };
+  }
+}
+
+/** Sorts the segments, which it gets oldest first, into the three lists of a `Survey`, and replays the log's own. */
+class SegmentSorter {
+  oldSegments: Found<ScannedSegment>[] = [];
+  segments: Found<ScannedSegment>[] = [];
+  readonly leftovers: number[] = [];
+  /** The replay of `segments`. */
+  replay: SegmentReplay;
+  readonly #directory: Directory;
+  readonly #check: Checksum;
+  readonly #snapshot: StoredSnapshot | null;
+  readonly #paging: PagingOptions | undefined;
+  /** The number that the next segment should have, or null before the first, which may have any. */
+  #expected: number | null = null;
+
+  constructor(directory: Directory, check: Checksum, snapshot: StoredSnapshot | null, paging?: PagingOptions) {
+    this.#directory = directory;
+    this.#check = check;
+    this.#snapshot = snapshot;
+    this.#paging = paging;
+    this.replay = this.#newReplay();
+  }
+
+  /** Scans the next segment. @throws CorruptLogError, also if it needs a missing predecessor; FormatTooNewError */
+  scan(file: string, bytes: Buffer, sequence: number): ScannedSegment {
+    const scanned = scanSegment(file, bytes, sequence, this.#check, this.#paging?.checkHeap);
+    if (this.#followsGap(sequence) && !canBeginLog(scanned, this.#snapshot?.index)) {
+      throw new CorruptLogError(
+        this.#directory.pathOf(segmentName(this.#expected as number)),
+        0,
+        "the file is missing",
+      );
+    }
+    return scanned;
+  }
+
+  add(segment: Found<ScannedSegment>): void {
+    if (segment.content?.version === 1) {
+      this.#addOld(segment);
+    } else {
+      this.#addCurrent(segment);
+    }
+    this.#expected = segment.number + 1;
+  }
+
+  /**
+   * Adds a segment of format 1, which version-1.ts will replay. All earlier segments count as old too, including
+   * unreadable ones, whose format is unknown. The replay of the current format begins after them.
+   */
+  #addOld(segment: Found<ScannedSegment>): void {
+    this.oldSegments.push(...this.segments, segment);
+    this.segments = [];
+    this.replay = this.#newReplay();
+  }
+
+  #addCurrent(segment: Found<ScannedSegment>): void {
+    // First try to continue the log with this segment, because a failed replay is a break too.
+    this.replay.add(segment);
+    if (this.#beginsLogAfterBreak(segment)) {
+      for (const { number } of [...this.oldSegments, ...this.segments]) this.leftovers.push(number);
+      this.oldSegments = [];
+      this.segments = [];
+      this.replay = this.#newReplay();
+      this.replay.add(segment);
+    }
+
+    this.segments.push(segment);
+    if (this.#paging !== undefined) this.#freeOlderBytes();
+  }
+
+  /** Whether the log has a break before this segment, and can do without all that came before. */
+  #beginsLogAfterBreak({ number, content }: Found<ScannedSegment>): boolean {
+    const followsBreak = this.#followsGap(number) || this.replay.hasFailed;
+    if (!followsBreak || !this.replay.mayRestart) return false;
+    return content !== null && canBeginLog(content, this.#snapshot?.index);
+  }
+
+  #followsGap(sequence: number): boolean {
+    return this.#expected !== null && sequence !== this.#expected;
+  }
+
+  /** Bounds the memory: only the last two segments keep their bytes. */
+  #freeOlderBytes(): void {
+    const thirdLast = this.segments.length - 3;
+    if (thirdLast >= 0) this.segments[thirdLast] = withoutBytes(this.segments[thirdLast] as Found<ScannedSegment>);
+  }
+
+  #newReplay(): SegmentReplay {
+    return new SegmentReplay(this.#directory, this.#check, this.#snapshot, this.#paging);
   }
 }
 
@@ -204,8 +263,8 @@ class SegmentReplay {
     this.#error ??= problem;
     if (this.#error !== null || content === null) return;
     try {
-      // `Replay.add` replays the segment's records, and returns the highest index before the segment.
-      this.#segments.push({ sequence: number, salt: content.salt, bytes: content.end, start: this.#log.add(content) });
+      const previousLastIndex = this.#log.add(content);
+      this.#segments.push({ sequence: number, salt: content.salt, bytes: content.end, previousLastIndex });
     } catch (error) {
       this.#error = error;
     }
@@ -216,11 +275,11 @@ class SegmentReplay {
     if (this.#segments.length === 0) {
       throw new CorruptLogError(this.#directory.path, 0, "there is a snapshot, but no log segment");
     }
-    const awaited = this.#log.finish();
+    const lastInstallation = this.#log.finish();
     const { head, lastIndex, rows } = this.#log.contents;
     const replayed = { head, snapshot: this.#snapshot, rows };
     const state = (await this.#paged?.finish(replayed)) ?? replayed;
-    return { head, lastIndex, segments: this.#segments, awaited, state, reader: this.#paged?.reader };
+    return { head, lastIndex, segments: this.#segments, lastInstallation, state, reader: this.#paged?.reader };
   }
 }
 

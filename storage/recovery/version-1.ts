@@ -4,7 +4,7 @@
 import { SnapshotBlob, decode } from "../../runtime/index.js";
 import { CorruptLogError } from "../errors.js";
 import type { Directory } from "../files.js";
-import { checksum, HEADER_BYTES, oldSnapshotName, versionOf } from "../format.js";
+import { checksum, oldSnapshotName, versionOf } from "../format.js";
 import { parseFrame } from "../log/replay.js";
 import type { Survey } from "./survey.js";
 import type { Row, StoredSnapshot, StoredState } from "../types.js";
@@ -34,7 +34,7 @@ class OldLog {
   }
 
   /** Applies one step. @throws Error if the step does not continue the log. */
-  take([tag, termOrIndex, voteOrEntries, baseLastIndex]: Step): void {
+  apply([tag, termOrIndex, voteOrEntries, baseLastIndex]: Step): void {
     if (tag === Tag.entries) return this.#store(termOrIndex, voteOrEntries as Row);
     if (tag === Tag.reset) {
       this.resetIndex = termOrIndex;
@@ -77,7 +77,7 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
   for (const { content, problem } of oldSegments) {
     if (content === null) throw problem;
     for (const { offset, payload } of content.frames) {
-      parseFrame(content.file, offset, () => (decode(payload) as Step[]).forEach((step) => log.take(step)));
+      parseFrame(content.file, offset, () => (decode(payload) as Step[]).forEach((step) => log.apply(step)));
     }
   }
 
@@ -88,10 +88,12 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
   }
 
   // If the log holds the snapshot's last entry with the same term, keep the entries after it. Otherwise discard the
-  // whole log. The term is field 0, both of an entry and of the snapshot's metadata (`about`).
-  const covered = index - firstIndex + 1;
-  const isContinued = covered === 0 || rows[covered - 1]?.[0] === snapshot?.about[0];
-  return { head, snapshot, rows: isContinued ? rows.slice(covered) : [] };
+  // whole log. A log that begins just after the snapshot has nothing to compare, and is kept.
+  const coveredCount = index - firstIndex + 1;
+  if (coveredCount === 0) return { head, snapshot, rows };
+  const [entryTerm] = rows[coveredCount - 1] ?? [];
+  const [snapshotTerm] = snapshot?.about ?? [];
+  return { head, snapshot, rows: entryTerm === snapshotTerm ? rows.slice(coveredCount) : [] };
 }
 
 // The layout of a snapshot file:
@@ -99,23 +101,27 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
 //   offset 0   magic         18   term                32   length of the data
 //          8   version       24   zeros               38   zeros
 //         12   index         28   CRC of the header   40   data, then 4 bytes with the CRC of the data
-const SNAPSHOT_HEADER_BYTES = 40;
+const Offset = { index: 12, term: 18, headerCrc: 28, dataLength: 32, data: 40 } as const;
+const CRC_BYTES = 4;
+const NUMBER_BYTES = 6;
 
 async function readSnapshot(directory: Directory, index: number): Promise<StoredSnapshot> {
   const name = oldSnapshotName(index);
   const file = directory.pathOf(name);
   const { buffer, byteOffset, length } = await directory.read(name);
   const bytes = Buffer.from(buffer, byteOffset, length);
+  const numberAt = (offset: number): number => bytes.readUIntLE(offset, NUMBER_BYTES);
+  // This throws if the magic number is wrong, or the version is unknown.
   versionOf("snapshot", file, bytes);
 
-  // The header's CRC covers the bytes before its own field (0 to 28), and then those after it (`HEADER_BYTES`, 32, to
-  // 40).
-  const crc = checksum(bytes.subarray(HEADER_BYTES, SNAPSHOT_HEADER_BYTES), checksum(bytes.subarray(0, 28), 0));
-  const data = bytes.subarray(SNAPSHOT_HEADER_BYTES, -4);
+  // The header's CRC covers the bytes before its own field, and then those after it.
+  const crcOfStart = checksum(bytes.subarray(0, Offset.headerCrc), 0);
+  const headerCrc = checksum(bytes.subarray(Offset.headerCrc + CRC_BYTES, Offset.data), crcOfStart);
+  const data = bytes.subarray(Offset.data, -CRC_BYTES);
   const isWhole =
-    crc === bytes.readUInt32LE(28) &&
-    data.length === bytes.readUIntLE(32, 6) &&
-    checksum(data, 0) === bytes.readUInt32LE(bytes.length - 4);
-  if (!isWhole || bytes.readUIntLE(12, 6) !== index) throw new CorruptLogError(file, 0, "its checksums do not match");
-  return { index, about: [bytes.readUIntLE(18, 6)], data: new SnapshotBlob([data]) };
+    headerCrc === bytes.readUInt32LE(Offset.headerCrc) &&
+    data.length === numberAt(Offset.dataLength) &&
+    checksum(data, 0) === bytes.readUInt32LE(bytes.length - CRC_BYTES);
+  if (!isWhole || numberAt(Offset.index) !== index) throw new CorruptLogError(file, 0, "its checksums do not match");
+  return { index, about: [numberAt(Offset.term)], data: new SnapshotBlob([data]) };
 }

@@ -155,8 +155,10 @@ export class Snapshots {
     const isSpent = (each: NewSnapshot): boolean => this.#scratch.has(each) && !each.file.isPinned;
     if (this.#uncommitted.some(isSpent)) await this.#discard(isSpent);
 
-    const taken = await NewSnapshot.write(this.#directory, index, chunks, `-${++this.#takeCount}`);
-    const data = (taken.data = SnapshotBlob.inFile(taken.file, taken.checksums.length));
+    this.#takeCount++;
+    const taken = await NewSnapshot.write(this.#directory, index, chunks, `-${this.#takeCount}`);
+    const data = SnapshotBlob.inFile(taken.file, taken.checksums.length);
+    taken.data = data;
     data.checksum = taken.checksums.total;
     if (isScratch) {
       this.#scratch.add(taken);
@@ -185,10 +187,11 @@ export class Snapshots {
         this.#begun.add(data);
         await this.#discardIncoming();
 
-        // Create an empty temporary file, and set its `data` to the blob, by which `save` will find it.
-        this.#incoming = Object.assign(await NewSnapshot.write(this.#directory, index, []), { data });
-        this.#uncommitted.push(this.#incoming);
-        data.movedTo(this.#incoming.file);
+        const empty = await NewSnapshot.write(this.#directory, index, []);
+        empty.data = data;
+        this.#incoming = empty;
+        this.#uncommitted.push(empty);
+        data.movedTo(empty.file);
       }
 
       // Ignore a chunk if its transfer was cancelled, if its file was removed (`isGone`), or if it is not the next
@@ -228,7 +231,8 @@ export class Snapshots {
     try {
       // A snapshot from another server may have waited in memory since its checksum was verified, so compare again. A
       // blob without a checksum adopts the file's, and so passes.
-      const isIntact = (data.checksum ??= newSnapshot.checksums.total) === newSnapshot.checksums.total;
+      data.checksum ??= newSnapshot.checksums.total;
+      const isIntact = data.checksum === newSnapshot.checksums.total;
       assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
       await newSnapshot.finish(about);
     } catch (error) {
@@ -252,7 +256,8 @@ export class Snapshots {
     const superseded = this.#files;
     this.#files = [newSnapshot.file];
     for (const old of superseded) {
-      // Keep a recently read snapshot open, so that a follower that is catching up can finish its transfer.
+      // A file that was read for a follower since the previous save stays open, so that the transfer can finish. Its
+      // flag is cleared below, so the next save closes it unless it is read again.
       if (old.wasRead || old.isPinned) {
         this.#files.unshift(old);
       } else {
@@ -314,14 +319,17 @@ export async function openSnapshot(
   const path = directory.pathOf(snapshotName(index));
   const file = await directory.disk.open(path, "read");
   try {
-    // `parts` collects the data in memory. It is null if the file is too large for that.
-    const parts: Uint8Array[] | null = memoryBytes < Infinity && (await file.size()) > memoryBytes ? null : [];
-    const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => void parts?.push(chunk));
-    const data = new SnapshotBlob(parts, checksums.length);
+    const staysOnDisk = memoryBytes < Infinity && (await file.size()) > memoryBytes;
+    const chunks: Uint8Array[] = [];
+    const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => {
+      if (!staysOnDisk) chunks.push(chunk);
+    });
+
+    const data = new SnapshotBlob(staysOnDisk ? null : chunks, checksums.length);
     data.checksum = checksums.total;
     const dataFile = new DataFile(path, file, checksums);
     data.movedTo(dataFile);
-    if (parts === null) data.pin();
+    if (staysOnDisk) data.pin();
     return { snapshot: { index, about, data }, file: dataFile };
   } catch (error) {
     await file.close();
@@ -344,13 +352,16 @@ export async function checkSnapshot(
   const size = await file.size();
   decodeHeader("snapshot", path, await read(0, HEADER_BYTES), index);
 
-  // Find the trailer from the end of the file, whose last bytes give the frame's length. A file that is too short to
-  // have them fails the test of `dataEnd`.
+  // Find the trailer from the end of the file, whose last bytes give the frame's length.
   const frameEnd = size - LENGTH_BYTES;
-  const dataEnd = frameEnd - (frameEnd < HEADER_BYTES ? 0 : (await read(frameEnd, LENGTH_BYTES)).readUInt32LE());
-  if (dataEnd < HEADER_BYTES) throw new CorruptLogError(path, size, "its trailer is invalid");
+  const invalidTrailer = (): CorruptLogError => new CorruptLogError(path, size, "its trailer is invalid");
+  if (frameEnd < HEADER_BYTES) throw invalidTrailer();
+  const frameLength = (await read(frameEnd, LENGTH_BYTES)).readUInt32LE();
+  const dataEnd = frameEnd - frameLength;
+  if (dataEnd < HEADER_BYTES) throw invalidTrailer();
+
   const frame = decodeFrame(
-    await read(dataEnd, frameEnd - dataEnd),
+    await read(dataEnd, frameLength),
     TRAILER_LOCATION.position,
     TRAILER_LOCATION.salt,
     checksum,
