@@ -26,7 +26,7 @@ const EMPTY_STATS: StorageStats = {
 
 /**
  * An empty storage for a directory whose damaged files must stay where they are for now. It only holds the directory's
- * lock. The node later calls `open`, with a function that moves those files aside and creates a new log. Writes wait
+ * lock. The node later moves those files aside, and then calls `open`, which creates a new log. Writes wait
  * until then.
  */
 export class DeferredStorage implements DurableStorage {

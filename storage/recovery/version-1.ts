@@ -90,10 +90,10 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
   // If the log holds the snapshot's last entry with the same term, keep the entries after it. Otherwise discard the
   // whole log. A log that begins just after the snapshot has nothing to compare, and is kept.
   const coveredCount = index - firstIndex + 1;
-  if (coveredCount === 0) return { head, snapshot, rows };
   const [entryTerm] = rows[coveredCount - 1] ?? [];
   const [snapshotTerm] = snapshot?.about ?? [];
-  return { head, snapshot, rows: entryTerm === snapshotTerm ? rows.slice(coveredCount) : [] };
+  const isContinued = coveredCount === 0 || entryTerm === snapshotTerm;
+  return { head, snapshot, rows: isContinued ? rows.slice(coveredCount) : [] };
 }
 
 // The layout of a snapshot file:

@@ -1,13 +1,14 @@
 // @module-tag slow
 
 import { execFileSync } from "node:child_process";
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
 import { openStore, restore } from "../../server/index.js";
+import { hideClusterFromGit, hideNodeFromGit } from "../../storage/index.js";
 import { prepareDirectory } from "../../tools/cli/cluster/plan.js";
 import { scratch } from "../harness/process/nodes.js";
 
@@ -140,6 +141,37 @@ test("a node's directory with a file of the user's is not hidden either", async 
   for (const file of files) writeFileSync(join(dataDir, file), "");
   await runStore(dataDir);
   expect(seenByGit(dataDir)).toEqual(expect.arrayContaining(files));
+});
+
+test("a shard group's full file becomes minimal if the cluster's directory has a file of the user's", () => {
+  const dataDir = inRepository();
+  const group = join(dataDir, "g1");
+  mkdirSync(group);
+  hideClusterFromGit(dataDir, [group]);
+  writeFileSync(join(group, "members.json"), "");
+  expect(seenByGit(group)).toEqual([]);
+
+  writeFileSync(join(dataDir, ".gitignore"), "mine\n");
+  hideClusterFromGit(dataDir, [group]);
+  expect(seenByGit(group)).toEqual([".gitignore", "members.json"]);
+});
+
+test("a file of release 0.5.0 that cannot be replaced causes no warning, and no file below it", () => {
+  const [clusterDir, storeDir] = [inRepository(), inRepository()];
+  const [group, node] = [join(clusterDir, "g1"), join(storeDir, "node-1")];
+  mkdirSync(group);
+  for (const directory of [clusterDir, node]) {
+    // A directory takes the name of the temporary file.
+    mkdirSync(join(directory, `.gitignore.${process.pid}.tmp`), { recursive: true });
+    writeFileSync(join(directory, ".gitignore"), OF_RELEASE_0_5);
+  }
+
+  hideClusterFromGit(clusterDir, [group]);
+  expect(readdirSync(group)).toEqual([]);
+
+  const warnings: string[] = [];
+  hideNodeFromGit(node, { warn: (text) => void warnings.push(text) });
+  expect([warnings, readFileSync(join(node, ".gitignore"), "utf8")]).toEqual([[], OF_RELEASE_0_5]);
 });
 
 test("a restore takes a node's directory with only the ignore file for empty", async () => {

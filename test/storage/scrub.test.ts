@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { SnapshotBlob, type Runtime } from "../../runtime/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
-import { NO_CHANGE, openStorage, type StorageWrite } from "../../storage/index.js";
+import { formatInspection, inspect, NO_CHANGE, openStorage, type StorageWrite } from "../../storage/index.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const noPause = async () => {};
@@ -41,6 +41,28 @@ test.each(["snapshot", "wal"])("a scrub finds each flipped bit of a %s that woul
     expect(found).toBeGreaterThan(60);
   }),
 );
+
+test("a snapshot that ends within its trailer's length field is reported as damaged", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const { disk, storage, pathOf } = await filled(runtime, 20, []);
+    await storage.close();
+    const file = await disk.mount().open(pathOf("snapshot"), "existing");
+    await file.truncate(34);
+    const report = formatInspection(await inspect("/d", disk.mount()));
+    expect(report).toMatch(/\.data {2}BAD: .*at byte 34: its trailer is invalid/);
+  }));
+
+test("an error from the source of a snapshot's chunks is not taken for a failed disk", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const { storage } = await filled(runtime, 20, [5]);
+    const failure = new Error("the state machine has failed");
+    async function* chunks() {
+      yield bytesOf(10);
+      throw failure;
+    }
+    await expect(storage.take(2, chunks())).rejects.toBe(failure);
+    expect(storage.health.state).toBe("ok");
+  }));
 
 test("a scrub passes records that cross its reads or exceed them, and notices a missing file", () =>
   simulate({ seed: SEED }, async (runtime) => {

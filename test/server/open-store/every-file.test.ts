@@ -225,6 +225,18 @@ test("a lock that is deleted again while it is being taken stays watched", async
   expect([watch.error, filesIn(dir, /\.sock$/).length]).toEqual([null, 1]);
 });
 
+test("a lock is not kept if the log is replaced while it is being compared", async () => {
+  const { dir, path, watch } = await watchedLog();
+  removeAll(dir, /^lock-/);
+  vi.spyOn(watch.inventory, "matches").mockImplementationOnce(async () => {
+    fs.rmSync(path);
+    fs.writeFileSync(path, "");
+    return true;
+  });
+  await watch.check();
+  expect([fs.statSync(path).size, filesIn(dir, /\.sock$/)]).toEqual([0, []]);
+});
+
 test("later writes hide no overwrite, and neither the log's own truncation nor bit rot is one", async () => {
   const { path, watch, file, append } = await watchedLog();
   await append(100);
