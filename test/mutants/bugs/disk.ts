@@ -52,8 +52,8 @@ export const diskMutants: readonly Mutant[] = [
     edits: [
       [
         STORAGE,
-        "this.#cleaning = this.#cleaning.then(() => this.#removeReplaced());",
-        "this.#cleaning = this.#removeReplaced();",
+        "this.#cleaning = this.#cleaning.then(() => this.#cleanUpNow());",
+        "this.#cleaning = this.#cleanUpNow();",
       ],
     ],
     scripts: ["test/storage/storage.test.ts"],
@@ -135,22 +135,20 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "found-snapshot-not-noted",
     bug: "after a crash the log does not say that a snapshot has arrived, and its loss goes unnoticed",
-    edits: [[OPEN, "if (log.awaited !== null)", 'if (log.awaited === "never came")']],
+    edits: [[OPEN, "if (log.lastInstallation !== null)", 'if (log.lastInstallation === "never came")']],
     scripts: ["test/storage/foreign-snapshots.test.ts"],
   },
   {
     name: "missing-snapshot-not-noted",
     bug: "a record whose snapshot never arrived stays in the log, and a later snapshot activates it",
-    edits: [[OPEN, "if (log.awaited !== null) await", 'if (log.awaited === "arrived") await']],
+    edits: [[OPEN, "if (log.lastInstallation !== null)", 'if (log.lastInstallation === "arrived")']],
     power: { runs: 600 },
     note: "needs a crash exactly between two disk operations of an installed snapshot",
   },
   {
     name: "segment-dropped-too-early",
     bug: "a log file is removed although its last entry is not in the snapshot",
-    edits: [
-      [WAL, "(this.segments.at(1) as Segment).start <= index", "(this.segments.at(1) as Segment).start <= index + 1"],
-    ],
+    edits: [[WAL, "next.previousLastIndex > index", "next.previousLastIndex > index + 1"]],
     power: { runs: 2000 },
   },
   {

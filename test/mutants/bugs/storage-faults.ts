@@ -26,8 +26,8 @@ export const storageFaultMutants: readonly Mutant[] = [
     edits: [
       [
         "storage/directory/directory-lock.ts",
-        "if (!(await probe(directory, prefix, await fs.readdir(path))))",
-        "if (true)",
+        "const hasDoubtfulLocks = await probe(directory, prefix, await fs.readdir(path));",
+        "const hasDoubtfulLocks = false;",
       ],
     ],
     scripts: ["test/tools/cli/backup/commands.test.ts"],
@@ -94,8 +94,8 @@ export const storageFaultMutants: readonly Mutant[] = [
     edits: [
       [
         "storage/files.ts",
-        "await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));",
-        "await this.disk.remove(this.pathOf(name)).catch(ignoreAbsence);",
+        "await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(throwUnlessAbsent));",
+        "await this.disk.remove(this.pathOf(name)).catch(throwUnlessAbsent);",
       ],
     ],
     scripts: ["test/storage/shortages.test.ts"],
