@@ -157,8 +157,9 @@ test("a shard group's full file becomes minimal if the cluster's directory has a
 });
 
 test("a file of release 0.5.0 that cannot be replaced causes no warning, and no file below it", () => {
-  const [clusterDir, storeDir] = [inRepository(), inRepository()];
-  const [group, node] = [join(clusterDir, "g1"), join(storeDir, "node-1")];
+  const clusterDir = inRepository();
+  const group = join(clusterDir, "g1");
+  const node = join(inRepository(), "node-1");
   mkdirSync(group);
   for (const directory of [clusterDir, node]) {
     // A directory takes the name of the temporary file.
