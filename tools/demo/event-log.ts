@@ -1,5 +1,9 @@
 // Observes the demo's simulated cluster, and turns its events into the lines and figures that the user sees: faults,
 // elections, throughput and recovery times. view.ts draws them, and summary.ts sums them up.
+//
+// A run either has random faults, and then the log shows the calls of one key/value client, the followed Clerk. Or it
+// follows a script, which is a file of timed events that the user has written. The user's "own" faults and operations
+// are those from the keyboard.
 
 import { termNumber, type CallStep } from "../inspector/index.js";
 import {
@@ -77,7 +81,7 @@ export class EventLog implements ClusterObserver {
   /** The start time and the deadline of each operation in flight, by its id. */
   readonly #begun = new Map<number, { readonly begunMs: number; readonly deadlineMs: number }>();
   /** The ids of the user's own operations that are in flight. */
-  readonly #byHand = new Set<number>();
+  readonly #ownOperations = new Set<number>();
   /** The user's own faults that have not ended: crashes by server, and partitions. */
   readonly #ownCrashes = new Map<number, ActiveFault>();
   readonly #ownPartitions: ActiveFault[] = [];
@@ -86,7 +90,7 @@ export class EventLog implements ClusterObserver {
   /**
    * For each open fault that targets one server, by its number: how often that server has stopped because of its disk.
    */
-  readonly #stops = new Map<number, { readonly server: number; times: number }>();
+  readonly #diskStops = new Map<number, { readonly server: number; times: number }>();
   /** The servers that are neither crashed nor paused. */
   readonly #awake = new Set<number>();
   /** The last term in which each server was seen to lead. */
@@ -96,12 +100,12 @@ export class EventLog implements ClusterObserver {
   /** Whether the run follows the user's script. */
   readonly isScripted: boolean;
   /** The steps of the script's calls that are still to come, the next one last. */
-  readonly #steps: CallStep[];
+  readonly #scriptSteps: CallStep[];
 
   /** If the run follows a script, `steps` are the steps of its calls. Each becomes an event when the run reaches it. */
   constructor(steps?: readonly CallStep[]) {
     this.isScripted = steps !== undefined;
-    this.#steps = steps?.toReversed() ?? [];
+    this.#scriptSteps = steps?.toReversed() ?? [];
   }
 
   /** Shows the calls of the client with this number. */
@@ -114,7 +118,7 @@ export class EventLog implements ClusterObserver {
     return this.#begun.size;
   }
 
-  /** The present state of each server, with its value of the key that the followed Clerk (a key/value client) uses. */
+  /** The present state of each server, with its value of the key that the followed Clerk uses. */
   get servers(): readonly ServerView[] {
     return this.#cluster.look(CLERK_KEY);
   }
@@ -128,8 +132,8 @@ export class EventLog implements ClusterObserver {
    * the script that the run has reached; `seq` numbers the run's events.
    */
   any({ atMs, seq }: ClusterEvent): void {
-    while ((this.#steps.at(-1)?.seq ?? Infinity) <= seq) {
-      const { isLoss, text } = this.#steps.pop() as CallStep;
+    while ((this.#scriptSteps.at(-1)?.seq ?? Infinity) <= seq) {
+      const { isLoss, text } = this.#scriptSteps.pop() as CallStep;
       this.#add(atMs, isLoss ? "fault" : "note", text);
     }
   }
@@ -138,7 +142,7 @@ export class EventLog implements ClusterObserver {
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
     // `boot` counts the server's starts.
-    if (boot > 1 && !this.#stopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
+    if (boot > 1 && !this.#diskStopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
     const crash = this.#ownCrashes.get(server);
     if (crash !== undefined) crash.untilMs = atMs;
     this.#ownCrashes.delete(server);
@@ -160,13 +164,13 @@ export class EventLog implements ClusterObserver {
 
   failed({ atMs, server }: ClusterEventOf<"failed">): void {
     // A server may stop after every restart while its disk is faulty. The end of the fault tells how often it did.
-    const stops = this.#stopsOf(server) ?? { times: 0 };
+    const stops = this.#diskStopsOf(server) ?? { times: 0 };
     if (stops.times++ > 0) return;
     this.#add(atMs, "fault", `S${server} stops on a disk error, and is restarted until its disk works`);
   }
 
-  #stopsOf(server: number): { times: number } | undefined {
-    return [...this.#stops.values()].find((stops) => stops.server === server);
+  #diskStopsOf(server: number): { times: number } | undefined {
+    return [...this.#diskStops.values()].find((stops) => stops.server === server);
   }
 
   stepped({ type, atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
@@ -192,22 +196,22 @@ export class EventLog implements ClusterObserver {
     const text = this.isScripted && fault.kind === "partition" ? describeSides(fault) : describeFault(fault, servers);
     this.#add(atMs, "fault", text);
     this.#open.set(number, this.#beginFault(atMs, fault.kind, text));
-    if ("server" in fault && fault.server !== null) this.#stops.set(number, { server: fault.server, times: 0 });
+    if ("server" in fault && fault.server !== null) this.#diskStops.set(number, { server: fault.server, times: 0 });
   }
 
   faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
     const activeFault = this.#open.get(number) as ActiveFault;
     this.#open.delete(number);
     activeFault.untilMs = atMs;
-    const stops = this.#stops.get(number);
-    this.#stops.delete(number);
-    const loop = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
+    const stops = this.#diskStops.get(number);
+    this.#diskStops.delete(number);
+    const stopCount = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
     // A "hook" fault is a crash at a chosen point in the code. The restart after a crash has its own event, and an
     // operator's command takes no time, so neither needs an event for its end.
     if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs) {
-      this.#add(atMs, "healed", `over: ${activeFault.text}${loop}`);
+      this.#add(atMs, "healed", `over: ${activeFault.text}${stopCount}`);
     }
-    this.#checkMajority(atMs);
+    this.#startRecoveryClocks(atMs);
   }
 
   intervened({ atMs, intervention: { action } }: ClusterEventOf<"intervened">): void {
@@ -217,6 +221,7 @@ export class EventLog implements ClusterObserver {
     if (action.type === "crash" && !this.#ownCrashes.has(action.server)) {
       this.#ownCrashes.set(action.server, this.#beginFault(atMs, "crash", `your crash of S${action.server}`));
     } else if (action.type === "cut") {
+      // The only cut on the keyboard isolates the leader, and its first link starts there.
       const [leader] = action.links[0] ?? [];
       this.#ownPartitions.push(this.#beginFault(atMs, "cut", `your cut of S${leader}'s links`));
     } else if (action.type === "heal") {
@@ -235,26 +240,28 @@ export class EventLog implements ClusterObserver {
   #beginFault(atMs: number, kind: FaultKind, text: string): ActiveFault {
     const fault = { kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
     this.activeFaults.push(fault);
-    this.#checkLoss();
+    this.#suspendRecoveryClocks();
     return fault;
   }
 
   #endOwnPartitions(atMs: number): void {
     for (const partition of this.#ownPartitions.splice(0)) partition.untilMs = atMs;
-    this.#checkMajority(atMs);
+    this.#startRecoveryClocks(atMs);
   }
 
   #wakes(atMs: number, server: number): void {
     this.#awake.add(server);
-    this.#checkMajority(atMs);
+    this.#startRecoveryClocks(atMs);
   }
 
-  #checkMajority(atMs: number): void {
+  /** If a majority is back, measures the recovery from now on for the faults that were waiting for one. */
+  #startRecoveryClocks(atMs: number): void {
     const stalled = this.#unrecovered().filter(({ recoverableMs }) => recoverableMs === Infinity);
     if (stalled.length > 0 && this.#hasMajority()) for (const activeFault of stalled) activeFault.recoverableMs = atMs;
   }
 
-  #checkLoss(): void {
+  /** If there is no majority, measures no recovery until one is back. */
+  #suspendRecoveryClocks(): void {
     if (!this.#hasMajority()) for (const each of this.#unrecovered()) each.recoverableMs = Infinity;
   }
 
@@ -275,13 +282,15 @@ export class EventLog implements ClusterObserver {
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     // A timeout of 0 means none.
     this.#begun.set(id, { begunMs: atMs, deadlineMs: atMs + (operation?.timeoutMs || Infinity) });
-    if (!this.isScripted && operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") this.#byHand.add(id);
+    if (!this.isScripted && operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") {
+      this.#ownOperations.add(id);
+    }
   }
 
   returned({ atMs, id, end }: ClusterEventOf<"returned">): void {
     const { begunMs, deadlineMs } = this.#begun.get(id)!;
     this.#begun.delete(id);
-    if (this.#byHand.delete(id)) {
+    if (this.#ownOperations.delete(id)) {
       this.#add(atMs, "note", `your ${end.f} is answered after ${Math.ceil(atMs - begunMs)} ms`);
     }
     if (end.type !== "ok") {
@@ -302,6 +311,7 @@ export class EventLog implements ClusterObserver {
   }
 
   #add(atMs: number, kind: DemoEvent["kind"], text: string): void {
+    // If the Clerk has a call in flight, the line for its start must come before this event.
     this.clerk?.announce();
     this.events.push({ atMs, kind, text });
   }

@@ -72,6 +72,7 @@ const CALM_MS = 3000;
 /** The latest time at which a scripted event may happen. */
 export const MOST_MS = 50_000;
 export const MOST_SERVERS = 7;
+/** The limit on the clients of a demo's script. An event that names a higher client is rejected. */
 const MOST_SCRIPT_CLIENTS = 50;
 /** The shard groups of a lesson are drawn in one row, which must fit on a phone. */
 const MOST_SHARDED_SERVERS = 4;
@@ -123,7 +124,8 @@ const OPTIONAL = {
 };
 const steps = listOf(step, "steps");
 
-const fields = allOf({ ...HEADINGS, ...REQUIRED, steps }, OPTIONAL);
+// `allOf` takes the required fields, and then the optional ones.
+const lessonFields = allOf({ ...HEADINGS, ...REQUIRED, steps }, OPTIONAL);
 
 /** Checks the fields of a lesson whose texts may be missing. */
 export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, steps, ...OPTIONAL });
@@ -131,7 +133,7 @@ export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, ste
 /** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
 export function checkLesson(value: unknown): Lesson {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("a lesson is a JSON object");
-  const lesson: Lesson = fields(value, "");
+  const lesson: Lesson = lessonFields(value, "");
   if (lesson.steps.length === 0) {
     throw new InvalidArgumentError("steps is empty; a lesson needs at least one step", "steps");
   }
@@ -140,8 +142,10 @@ export function checkLesson(value: unknown): Lesson {
     const [given, missing] = question === undefined ? ["answer", "question"] : ["question", "answer"];
     throw new InvalidArgumentError(`steps[${i}] has "${given}" but no "${missing}"; give both, or neither`);
   }
+
+  // These two throw if an event or a step's condition is invalid.
   planOfLesson(lesson);
-  momentsIn(lesson);
+  parseConditions(lesson);
   return lesson;
 }
 
@@ -151,8 +155,11 @@ export function planOfLesson(lesson: Lesson): StagePlan {
 }
 
 /**
- * Like `planOfLesson`. `placeOf` names an event of `happens` in errors. A skipped event is only checked for its
- * grammar.
+ * Like `planOfLesson`, but also for the terminal demo's scripts (script-files.ts), which use the same sentences.
+ * `genre` says which of the two this is, and `placeOf` names an event of `happens` in errors.
+ *
+ * An event for which `isSkipped` holds is only checked for its grammar. The demo uses that to run the beginning of a
+ * script, and so to find out which server "the leader" is.
  */
 export function planOfScenario(
   scenario: Scenario,
@@ -201,6 +208,7 @@ export function planOfScenario(
     }),
     electionTimeouts: script.electionTimeouts,
     chaosMs,
+    // After the script, all servers are healed and must make progress.
     core: { servers: Array.from({ length: servers }, (_, server) => server), others: [] },
     limits: { livenessMs: 10_000, eventsPerSecond: 20_000 },
     interventions: [],
@@ -230,16 +238,17 @@ function castOf({ happens, servers }: Scenario, genre: Genre): Cast {
   return { servers, clients: genre === "script" ? Math.min(clients, MOST_SCRIPT_CLIENTS) : clients, genre };
 }
 
-interface Part {
+/** One sentence of a step's condition. */
+interface Clause {
   readonly text: string;
   readonly isNow: Moment;
 }
 
-/** Parses each step's condition into parts, all of which must hold. */
-function momentsIn(lesson: Lesson): Part[][] {
+/** Parses each step's condition into clauses, all of which must hold. */
+function parseConditions(lesson: Lesson): Clause[][] {
   const cast = castOf(lesson, "lesson");
   return lesson.steps.map(({ when }, i) => {
-    const read = (text: string): Part => {
+    const read = (text: string): Clause => {
       const times = lesson.happens.filter(([, what]) => what === text).map(([atMs]) => atMs);
       if (times.length > 0) return { text, isNow: ({ event, run }) => times.includes(run.timeAt(event)) };
       return { text, isNow: readSentence(MOMENTS, text, `steps[${i}].when`, cast) };
@@ -263,20 +272,20 @@ export function findMoments(lesson: Lesson, run: Run): Moments {
   const states = new States(run);
   const events: number[] = [];
   let event = -1;
-  for (const [i, parts] of momentsIn(lesson).entries()) {
+  for (const [i, clauses] of parseConditions(lesson).entries()) {
     const before = event;
-    // The parts of the condition that have been true at some event, for the error message.
-    const held = new Set<Part>();
+    // The clauses of the condition that have been true at some event, for the error message.
+    const held = new Set<Clause>();
     const isMoment = (at: number): boolean => {
       const scene = { run, event: at, servers: states.at(at) };
-      const now = parts.filter(({ isNow }) => isNow(scene));
-      for (const part of now) held.add(part);
-      return now.length === parts.length;
+      const now = clauses.filter(({ isNow }) => isNow(scene));
+      for (const clause of now) held.add(clause);
+      return now.length === clauses.length;
     };
     do event++;
     while (event < run.length && !isMoment(event));
     if (event >= run.length) {
-      return { events, problem: neverComes(i, parts, held, before < 0 ? 0 : run.timeAt(before)) };
+      return { events, problem: neverComes(i, clauses, held, before < 0 ? 0 : run.timeAt(before)) };
     }
     // Include the events that follow at the same instant, such as the messages that a new candidate sends.
     while (event + 1 < run.length && run.timeAt(event + 1) === run.timeAt(event) && isMoment(event + 1)) event++;
@@ -292,10 +301,10 @@ export function momentsOf(lesson: Lesson, run: Run): readonly number[] {
   return events;
 }
 
-function neverComes(number: number, parts: readonly Part[], held: ReadonlySet<Part>, afterMs: number): Error {
+function neverComes(number: number, clauses: readonly Clause[], held: ReadonlySet<Clause>, afterMs: number): Error {
   const field = `steps[${number}].when`;
-  const missing = parts.find((part) => !held.has(part));
-  const text = missing?.text ?? parts.map((part) => part.text).join(" and ");
+  const missing = clauses.find((clause) => !held.has(clause));
+  const text = missing?.text ?? clauses.map((clause) => clause.text).join(" and ");
   const why = missing === undefined ? "never holds all at one time" : "never comes";
   const where = number === 0 ? "" : ` after ${Math.round(afterMs)} ms, the moment of the step before`;
   return new InvalidArgumentError(`${field}: "${text}" ${why}${where}; change it, or what happens`, field);

@@ -27,9 +27,9 @@ export interface RaftClusterOptions {
 const NOT_LEADING = { index: -1, term: 0, isLeader: false } as const;
 
 /**
- * The labs' cluster of bare Raft servers, or of another engine, each under a test service that checks every message
- * applied. All servers run and are connected at first; calls to servers that are down or cut off take up to 7 s, so
- * that a server which waits for its peers one after the other stalls.
+ * The labs' cluster of bare Raft servers, or of Multi-Paxos servers with the same interface. Each runs under a test
+ * service that checks every message applied. All servers run and are connected at first; calls to servers that are down
+ * or cut off take up to 7 s, so that a server which waits for its peers one after the other stalls.
  */
 export class RaftCluster implements Meter {
   readonly servers: number;
@@ -77,9 +77,9 @@ export class RaftCluster implements Meter {
     // The service loads its snapshot before Raft exists: what Raft then delivers must continue right after it.
     this.#check(this.#record.begin(me, this.#snapshots ? persister.readSnapshot() : null));
     const onFailure = (error: Error): void => this.#lab.fail(error);
-    const outside = this.#interceptor?.wrap(me, peers) ?? { peers, runtime: this.#lab.runtime };
-    const raft = this.#lab.subject.make({ ...outside, me, persister, onFailure });
-    this.#appliers.push(this.#lab.spawn(() => this.#apply(me, raft)));
+    const environment = this.#interceptor?.wrap(me, peers) ?? { peers, runtime: this.#lab.runtime };
+    const raft = this.#lab.subject.make({ ...environment, me, persister, onFailure });
+    this.#appliers.push(this.#lab.spawn(() => this.#consumeApplyCh(me, raft)));
     return { raft, kill: () => raft.kill() };
   }
 
@@ -118,11 +118,11 @@ export class RaftCluster implements Meter {
 
   // ---- the test service
 
-  async #apply(i: number, raft: Raft): Promise<void> {
+  async #consumeApplyCh(i: number, raft: Raft): Promise<void> {
     for await (const msg of raft.applyCh) {
       if (this.#cluster.nodes[i]?.raft === raft) this.#journal?.applied(i, msg);
       if (this.#cluster.nodes[i]?.raft === raft) {
-        this.#check(this.#applied(i, raft, msg));
+        this.#check(this.#applyMessage(i, raft, msg));
       } else if (msg.type === "command") {
         // One message may be in flight while its server is killed; it must still match what the others have committed.
         this.#check(this.#record.agrees(i, msg));
@@ -130,7 +130,8 @@ export class RaftCluster implements Meter {
     }
   }
 
-  #applied(i: number, raft: Raft, msg: ApplyMsg): string | null {
+  /** Records a message, and takes a snapshot if one is due. Returns what is wrong with the message, or null. */
+  #applyMessage(i: number, raft: Raft, msg: ApplyMsg): string | null {
     if (msg.type === "snapshot") {
       return this.#snapshots ? this.#record.snapshot(i, msg) : `server ${i}: nobody ever took a snapshot`;
     }

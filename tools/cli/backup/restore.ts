@@ -122,6 +122,7 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
 function parseGroups(text: string): Record<string, string> {
   const groups = new Map<string, string>();
   for (const part of text.split(";").filter((each) => each.trim() !== "")) {
+    // The first "=" follows the group's name. The list has its own, after each node's id.
     const [, name, nodes] = /^\s*([^=,\s]+)\s*=(.*=.*)$/s.exec(part) ?? [];
     if (name === undefined || nodes === undefined) {
       throw new ConfigError(
@@ -187,6 +188,7 @@ function describe(report: RestoreReport): string[] {
     lines.push("", `${what}:`, ...listed(jobs.map(({ name, lastRunMs }) => `${name}, last run ${timeOf(lastRunMs)}`)));
   }
   if (users.some((name) => name !== DEFAULT_USER)) {
+    // A user's secret also authenticates the nodes, so it works only if the new nodes keep the old nodes' secret.
     const what =
       "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
     lines.push("", `${what}:`, ...listed(users));
@@ -228,11 +230,12 @@ function describeRevisions({ etcd, revision, revisionWarning, isTrial }: Restore
     return isTrial ? [kept] : [kept, revisionWarning];
   }
   const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
+  // A restore derives its first revision from the clock, on one of two scales (floor.ts). `revision` selects the scale.
   if (revision > revisionOfClock(Date.now(), revision)) {
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
   } else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) {
-    // The new revisions derive from the clock, on a small or a large scale. Those on the small scale (below
-    // `SMALL_LIMIT`) can be too low only after an earlier restore on the large scale, which gave this warning.
+    // The store is on the large scale, so a later restore of an older backup could lower its revisions. A restore on
+    // the small scale needs no warning: it can be too low only after one that has given this warning.
     lines.push(revisionWarning);
   }
   if (etcd !== undefined) {
@@ -259,5 +262,8 @@ function describeGroups(cluster: RestoredCluster, isFromEtcd: boolean): string[]
   return [...lines, ...customGroups.map((group) => `group ${group}: a program's own state, unchanged`)];
 }
 
-/** Any client may have written any number into a job's progress key. */
+/**
+ * Formats a time as in ISO 8601, or as a number if it is no valid date, for which `toJSON` returns null. That can
+ * happen because any client may write to a job's progress key.
+ */
 const timeOf = (ms: number): string => new Date(ms).toJSON() ?? String(ms);

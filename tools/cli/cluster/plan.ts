@@ -4,7 +4,7 @@
 // A plain cluster keeps its nodes' files in the directory itself. A sharded store has one cluster per group, in g1/,
 // g2/ and so on, and all share the secret. Either way, cluster.json at the top is the clients' configuration. It is
 // written last, so a directory without it gets new configuration files. Once the members have changed, each cluster
-// also has a roster (roster.ts).
+// also has a roster, which lists the current members (roster.ts).
 
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -46,8 +46,9 @@ export const CLOSE_TIMEOUT_MS = 5000;
 /** The flags of `kvraft cluster`. Those that are undefined follow the previous run. */
 export interface ClusterFlags {
   readonly dataDir: string;
+  /** With --from, the cluster begins with a copy of existing data (copy.ts). */
   readonly from?: string | undefined;
-  /** The addresses that `--from` has recorded in the copied data. They take the place of `port`. */
+  /** The nodes' addresses, if that copy has already fixed them. They take the place of `port`. */
   readonly addresses?: readonly NodeAddress[] | undefined;
   readonly size: number;
   readonly shardGroups: number | undefined;
@@ -57,6 +58,7 @@ export interface ClusterFlags {
   readonly logLevel: LogLevel;
 }
 
+/** A node with all its ports. Until it is probed, a port of 0 stands for any free one. */
 export interface Planned extends NodeAddress {
   readonly httpPort: number;
   readonly etcdPort?: number;
@@ -107,7 +109,11 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
   return plans;
 }
 
-/** A node under another kernel uses no port here, so only its lock shows that it runs. @throws DirectoryLockedError */
+/**
+ * A node that runs in a sandbox or on another machine uses no port here, so only its directory's lock shows that it
+ * runs.
+ * @throws DirectoryLockedError
+ */
 async function checkNotRunElsewhere(nodeDirectory: string): Promise<void> {
   await checkUnlocked(join(nodeDirectory, DEFAULT_GROUP)).catch((error: unknown) => {
     if (error instanceof DirectoryLockedError && isLockedElsewhere(error)) throw error;
@@ -260,22 +266,22 @@ function makePlan(flags: ClusterFlags, group: string | undefined, index: number)
  * Assigns the etcd ports. Unlike the other ports, these may change from run to run, because no data refer to them. If
  * `first` is 0, a node keeps its port of the last run, or else gets a free one.
  */
-function withEtcdPorts(plan: readonly Planned[], first: number | undefined): readonly Planned[] {
-  if (first === undefined) return plan;
-  const taken = plan.flatMap(({ port, httpPort }) => [port, httpPort]);
-  const clash = first === 0 ? undefined : taken.find((port) => port >= first && port < first + plan.length);
+function withEtcdPorts(nodes: readonly Planned[], first: number | undefined): readonly Planned[] {
+  if (first === undefined) return nodes;
+  const taken = nodes.flatMap(({ port, httpPort }) => [port, httpPort]);
+  const clash = first === 0 ? undefined : taken.find((port) => port >= first && port < first + nodes.length);
   if (clash !== undefined) {
     const message = `--etcd-port ${first}: a node already uses port ${clash}; choose another one, such as 2379`;
     throw new ConfigError("etcdPort", message);
   }
-  return plan.map((node, i) => ({ ...node, etcdPort: first === 0 ? (node.etcdPort ?? 0) : first + i }));
+  return nodes.map((node, i) => ({ ...node, etcdPort: first === 0 ? (node.etcdPort ?? 0) : first + i }));
 }
 
 /**
  * Binds every port once, to report a port in use before any node starts, and to replace port 0 with a free one. All
  * ports are held at the same time, so that they are distinct.
  */
-async function probe(plan: readonly Planned[]): Promise<Planned[]> {
+async function probe(nodes: readonly Planned[]): Promise<Planned[]> {
   const servers: Server[] = [];
   const hold = async (wanted: number, host = HOST): Promise<number> => {
     const server = createServer();
@@ -285,16 +291,16 @@ async function probe(plan: readonly Planned[]): Promise<Planned[]> {
   };
   try {
     const found: Planned[] = [];
-    for (const node of plan) {
+    for (const node of nodes) {
       found.push({ ...node, port: await hold(node.port, node.host), httpPort: await hold(node.httpPort) });
     }
-    for (const [i, { etcdPort }] of plan.entries()) {
+    for (const [i, { etcdPort }] of nodes.entries()) {
       if (etcdPort !== undefined) found[i] = { ...(found[i] as Planned), etcdPort: await hold(etcdPort) };
     }
     return found;
   } catch (error) {
     const { port, code } = error as NodeJS.ErrnoException & { port?: number };
-    if (plan.some(({ etcdPort }) => etcdPort === port)) {
+    if (nodes.some(({ etcdPort }) => etcdPort === port)) {
       const message = `port ${port} cannot be used (${code}): etcd or another cluster may be running`;
       throw new ConfigError("etcdPort", `${message}. Choose a different --etcd-port`);
     }

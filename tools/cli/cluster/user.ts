@@ -52,6 +52,7 @@ const userFlags = {
   role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
   newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
   saveSecret: setting(nonEmpty, undefined, "<file>", "if there is a new secret, save it in this private file"),
+  // The overlap is the time in which both secrets are valid. `--overlap 0` without --new-secret ends it early.
   overlap: setting(
     overlap,
     undefined,
@@ -63,6 +64,7 @@ const userFlags = {
 const SECRET_NOTICE =
   "this is the user's secret; it cannot be shown again. Save it in a file, and pass that as secretFile\n";
 
+/** The footnote of `list` for users whose secrets were issued before the nodes' own secret was replaced. */
 const REISSUE_NOTICE =
   "(reissue): a holder of the nodes' earlier secret can pose as a node to this user; " +
   'run "kvraft user add NAME --new-secret --overlap 1h --save-secret FILE"';

@@ -91,13 +91,13 @@ export function keyCommands(program: Command, outside: Outside): void {
     }
     await warnOfStart(context, prefix, typed, outside);
 
-    const form = withinPrefix(prefix, typed);
-    if (count) return countList(context, prefix, limit, form);
+    const range = withinPrefix(prefix, typed);
+    if (count) return countList(context, prefix, limit, range);
     const { keysOnly, withTtl } = flags;
-    const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
+    const { entries, revision, more } = await listPages(context, prefix, limit, range).catch((error: unknown) => {
       // In a sharded store, one list covers only one folder (a key's part before its first "/").
       if (!(error instanceof CrossFolderError)) throw error;
-      return scanShards(context, prefix, limit, form).catch(blame("list"));
+      return scanShards(context, prefix, limit, range).catch(blame("list"));
     });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
     if (entries.length === 0) {
@@ -186,7 +186,7 @@ async function listPages(
   { client, limits }: StoreContext,
   prefix: string,
   limit: number,
-  form: ListOptions,
+  range: ListOptions,
 ): Promise<Listing> {
   const entries: Entry[] = [];
   let revision = 0;
@@ -194,7 +194,7 @@ async function listPages(
   while (more && entries.length < limit) {
     const page = await client.clerk.list(prefix, {
       ...limits,
-      ...form,
+      ...range,
       limit: Math.min(limit - entries.length, PAGE_KEYS),
       ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
     });
@@ -222,14 +222,15 @@ async function scanShards(
   { client, limits }: StoreContext,
   prefix: string,
   limit: number,
-  form: ListOptions,
+  range: ListOptions,
 ): Promise<Listing> {
   const entries: Entry[] = [];
-  const options = { ...limits, ...form, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
+  const options = { ...limits, ...range, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
   try {
     for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
   } catch (error) {
-    // The scan advises going on after its last key, but none of its keys has been printed.
+    // The error's own message says to continue after the last key that was read, but no key has been printed yet. A
+    // `RecalledError` keeps its message, which says to start over.
     if (error instanceof CompactedError && !(error instanceof RecalledError)) {
       error.message = "list: keys changed while they were read; try again, or read pages with --limit and --after";
     }
@@ -246,7 +247,9 @@ async function watch(
   { out }: Outside,
 ): Promise<number> {
   const stop = new AbortController();
-  const leave = onLeave(() => stop.abort());
+  // The watch ends on Ctrl-C, SIGTERM or a closed pipe.
+  const unsubscribe = onLeave(() => stop.abort());
+
   // A watch waits through outages without limit, so a read beside it finds out whether the cluster serves at all.
   let failure: unknown;
   const probe = client.clerk.list(prefix, { ...limits, signal: stop.signal, limit: 1, keysOnly: true });
@@ -255,6 +258,7 @@ async function watch(
     failure = error;
     stop.abort();
   });
+
   try {
     for await (const { revision, changes } of client.clerk.watch(prefix, {
       signal: stop.signal,
@@ -268,7 +272,7 @@ async function watch(
   } catch (error) {
     if (!stop.signal.aborted) throw error;
   } finally {
-    leave();
+    unsubscribe();
     stop.abort();
   }
   if (failure !== undefined) throw failure;

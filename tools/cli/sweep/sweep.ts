@@ -25,15 +25,7 @@ import type { Resolved } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
 import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../../sweep/index.js";
-import {
-  checkPlanRun,
-  planOf,
-  programOf,
-  shrinkPlan,
-  sweep,
-  SWEEP_MODES,
-  type Drawing,
-} from "../../sweep/runner/index.js";
+import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, SWEEP_MODES } from "../../sweep/runner/index.js";
 import { addCommand, readFlags } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
@@ -108,10 +100,10 @@ export function sweepCommand(program: Command, outside: Outside): void {
     const source = replay ?? shrink;
     if (flags.fleet && source !== undefined) {
       const { readFleetPlan, replayFleet, shrinkFleetPlan } = await import("./fleet.js");
-      const plan = withEngine(readFleetPlan(source, flags.engine), source, flags, isGivenEngine);
+      const plan = checkEngine(readFleetPlan(source, flags.engine), source, flags, isGivenEngine);
       return (replay === undefined ? shrinkFleetPlan : replayFleet)(plan, flags, outside);
     }
-    const read = (from: string): Plan => withEngine(readPlan(from, flags), from, flags, isGivenEngine);
+    const read = (from: string): Plan => checkEngine(readPlan(from, flags), from, flags, isGivenEngine);
     if (replay !== undefined) return replayOne(read(replay), replay, flags, outside);
     if (shrink !== undefined) return shrinkOne(read(shrink), flags, outside);
     return sweepMany(flags, outside);
@@ -192,11 +184,11 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
   }
 }
 
-/** Rejects a file whose engine differs from --engine, because the user has probably picked the wrong file. */
-function withEngine<P extends Pick<Plan, "engine">>(
+/** Returns `plan`, unless its engine differs from --engine. Then the user has probably picked the wrong file. */
+function checkEngine<P extends Pick<Plan, "engine">>(
   plan: P,
   source: string,
-  { engine }: Drawing,
+  { engine }: SweepFlags,
   isGivenEngine: boolean,
 ): P {
   const { engine: own = "raft" } = plan;
@@ -266,7 +258,8 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
   return { testFile, planFile };
 }
 
-function readSeedList(file: string, drawing: Drawing): number[] {
+/** Reads the seeds of --also that belong to this sweep's engine and mode. */
+function readSeedList(file: string, flags: SweepFlags): number[] {
   let text: string;
   try {
     text = decodeText(retrying.readFileSync(file));
@@ -276,8 +269,8 @@ function readSeedList(file: string, drawing: Drawing): number[] {
   try {
     return parseSeedList(
       text,
-      drawing.engine,
-      SWEEP_MODES.find((mode) => drawing[mode]),
+      flags.engine,
+      SWEEP_MODES.find((mode) => flags[mode]),
     );
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file}: ${(cause as Error).message}`, { cause });
@@ -293,6 +286,7 @@ function seedOfToday(): number {
 
 /** Returns the git commit if this code runs from its repository, and otherwise the package's version. */
 function codeName(): string {
+  // The package's root is three folders up from the source file, and four from the compiled one.
   for (const up of ["../../../", "../../../../"]) {
     const root = fileURLToPath(new URL(up, import.meta.url));
     if (!existsSync(join(root, "package.json"))) continue;

@@ -1,5 +1,8 @@
 // The core of the visualizer's timeline view, which draws a recorded run with one lane for each server and client. The
 // handlers of keys and pointer call `App`, which redraws the canvases and panels.
+//
+// In a run that a user's test has recorded, the clients are that test's programs (`run.hasPrograms`). The servers are
+// then of less interest, and can be folded away.
 
 import { lowerBound } from "../../../runtime/index.js";
 import { chainOf } from "./causal.js";
@@ -59,8 +62,7 @@ export class App {
   readonly #events: EventList;
   readonly #darkness = matchMedia("(prefers-color-scheme: dark)");
   #theme: Theme = themeOf(this.#darkness.matches);
-  /** Whether a redraw is scheduled. */
-  #isDue = false;
+  #isRedrawScheduled = false;
 
   constructor(loaded: Loaded) {
     this.loaded = loaded;
@@ -94,7 +96,7 @@ export class App {
     byId("fold").textContent = isFolded ? "Show servers" : "Hide servers";
     this.onFold();
     this.redraw();
-    // The servers' lanes are below those of a test's own programs, which may fill the view. This runs after the redraw.
+    // The servers' lanes are below those of the programs, which may fill the view. This runs after the redraw.
     requestAnimationFrame(() => byId("lanes").scrollTo(0, isFolded ? 0 : this.timeline.height));
   }
 
@@ -135,7 +137,10 @@ export class App {
     this.go(listed[Math.max(0, Math.min(from + by, listed.length - 1))] ?? 0);
   }
 
-  /** Moves the cursor to an event, and unfolds the servers if it is one of theirs. */
+  /**
+   * Moves the cursor to an event, and unfolds the servers if it is one of theirs. If no program has used the store
+   * (`showsStore` is false), they stay folded.
+   */
   #reveal(event: number): void {
     if (this.areServersFolded && this.loaded.visible.showsStore && !this.listed.includes(event)) {
       this.foldServers(false);
@@ -206,16 +211,17 @@ export class App {
     return y > scene.lanes.height ? null : hitTest(x, y, scene);
   }
 
+  /** Returns the events that are marked at a point of a program's lane, such as its start or a line of its output. */
   ticksAt(x: number, y: number): number[] {
     return ticksAt(x, y, this.scene());
   }
 
   /** Schedules a redraw for the next animation frame. Repeated calls cause only one. */
   redraw(): void {
-    if (this.#isDue) return;
-    this.#isDue = true;
+    if (this.#isRedrawScheduled) return;
+    this.#isRedrawScheduled = true;
     requestAnimationFrame(() => {
-      this.#isDue = false;
+      this.#isRedrawScheduled = false;
       this.#draw();
     });
   }
@@ -305,7 +311,7 @@ export class App {
       const { client } = hit.operation;
       return `${this.run.hasPrograms ? nameOf(this.run, client) : `client ${-1 - client}`}: ${operationGist(hit.operation)}`;
     }
-    if (hit?.type === "message") return this.#messageWords(hit.message);
+    if (hit?.type === "message") return this.#messageTooltip(hit.message);
     if (x < GUTTER) return null;
     const ms = this.viewport.ms(x);
     const server = this.scene().lanes.serverAt(y);
@@ -316,7 +322,7 @@ export class App {
     return faults.length > 0 ? faults.join("\n") : null;
   }
 
-  #messageWords(message: Message): string {
+  #messageTooltip(message: Message): string {
     const { run } = this;
     const path = `${seconds(run.timeAt(message.sent))} s  `;
     return path + eventText(run, message.sent).replace(messageGist(run, message), `\n${messageGist(run, message)}`);

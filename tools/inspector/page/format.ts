@@ -1,5 +1,5 @@
 // The visualizer's texts for the events, messages and operations of a recorded run. An actor is a server (0, 1, ...) or
-// a client (-1, -2, ...). The short fields of a step are those of `StepData`.
+// a client (-1, -2, ...). A step is a change of one server's state, and has only the fields that changed.
 
 import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, RoleCode, ROLES, type StepData } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
@@ -40,8 +40,8 @@ export function classOf(run: Run, message: Message): MessageClass {
 }
 
 /**
- * Classifies a message of a protocol that the page does not know, by its recorded purpose or else by the labs' names of
- * methods. An append without entries holds an empty list.
+ * Classifies a message of a protocol that the page does not know, such as a student's Raft. It goes by the recorded
+ * purpose, or else by words in the method's name.
  */
 function classOfOther(run: Run, message: Message): MessageClass {
   const request = message.request === null ? message : (run.messages[message.request] as Message);
@@ -93,11 +93,13 @@ export function messageName(run: Run, message: Message): string {
  * A Multi-Paxos ballot is recorded as a term: its round times this factor, plus the proposer's number. No real term is
  * this high.
  */
-const ROUND = 100_000;
+const BALLOT_ROUND_FACTOR = 100_000;
 
 /** Formats a term as "3", or a Paxos ballot as "3.1", which is round 3 of S1. */
 export function termNumber(term: number): string {
-  return term < ROUND ? String(term) : `${Math.floor(term / ROUND)}.${term % ROUND}`;
+  return term < BALLOT_ROUND_FACTOR
+    ? String(term)
+    : `${Math.floor(term / BALLOT_ROUND_FACTOR)}.${term % BALLOT_ROUND_FACTOR}`;
 }
 
 /** Returns a short description of a message, for lists and tooltips. */
@@ -117,6 +119,7 @@ export function messageGist(run: Run, message: Message): string {
     case "AppendEntries":
       return `${name}${carried} term ${field("term")}, commit ${field("leaderCommit")}`;
     case "AppendEntries reply": {
+      // Only a refusal has a hint about where the logs may match.
       const success = fieldOf(message, "hintIndex") === undefined;
       return success ? `${name}: matches to ${field("index")}` : `${name}: no match at ${field("index")}`;
     }
@@ -127,6 +130,7 @@ export function messageGist(run: Run, message: Message): string {
     case "Prepare reply": {
       if (fieldOf(message, "granted") !== true) return `${name}: refused, ballot ${ballot}`;
       const votes = count === 0 ? "" : `, with ${count} vote${count === 1 ? "" : "s"}`;
+      // If the votes do not fit into one reply, `next` is the instance at which they continue. Otherwise it is 0.
       const more = fieldOf(message, "next") === 0 ? "" : " and more";
       return `${name}: granted${votes}${more}, ballot ${ballot}`;
     }
@@ -191,6 +195,7 @@ function carriedBy(message: Message): readonly Carried[] {
     const first = firstOf(message);
     return entriesOf(message).map((entry, i) => ({ index: first + i, entry, ballot: "" }));
   }
+  // The list has three numbers for each vote.
   return Array.from({ length: votes.length / 3 }, (_, i) => {
     const [index, ballot, entry] = votes.slice(i * 3) as [number, number, number];
     return { index, entry, ballot: ` in ballot ${termNumber(ballot)}` };

@@ -1,5 +1,6 @@
 // The visualizer's model of a recorded run, which both of its views read. A `RunRecord` stores events in columns, and
-// the meaning of the columns `a`, `b` and `data` depends on the event's `EventKind`.
+// the meaning of the columns `a`, `b` and `data` depends on the event's `EventKind` (see `EventColumns`). If an event
+// continues a message or an operation, its `a` is the event that began it. Strings are stored as ids for `text`.
 
 import { bisect, lowerBound } from "../../../runtime/index.js";
 import { checkRecord, EventKind, RoleCode, type RunRecord, type StepData } from "../../../sim/internal.js";
@@ -26,20 +27,26 @@ export interface Message {
   reply: number | null;
   /** How many duplicates the network has made. */
   copies: number;
+  /** Whether the network dropped the message, and no copy of it had another outcome before. */
   isLost: boolean;
 }
 
+/** A client's call, from its start to its result. */
 export interface Operation {
   readonly number: number;
   /** The event that began the operation. `returned` is the one that completed it. */
   readonly invoked: number;
   readonly client: number;
+  /** The caller's id in the history that is checked for linearizability. */
   readonly process: number;
   /** The operation's name, such as "get". */
   readonly f: string;
   readonly key: string;
   readonly argument: string;
-  /** "sent" and "served" are the two sides of an HTTP request, whose text is `f`. */
+  /**
+   * Besides calls and watches of the store, a run records the HTTP requests that a test's programs have "sent" or
+   * "served". For those, `f` is the text of the request.
+   */
   readonly type: "call" | "watch" | "sent" | "served";
   /** The events at which a watch has delivered an item. */
   readonly deliveries: number[];
@@ -103,7 +110,7 @@ export class Run {
       this.time[i] = us / 1000;
       this.seq[i] = number;
     }
-    this.#tie();
+    this.#linkEvents();
   }
 
   get endMs(): number {
@@ -128,6 +135,7 @@ export class Run {
     return this.record.texts[id] ?? "";
   }
 
+  /** Returns the term of a log entry. The record has two numbers for each entry: its term, and its command's text. */
   entryTerm(entry: number): number {
     return this.record.entries[entry * 2] as number;
   }
@@ -170,24 +178,24 @@ export class Run {
   }
 
   /** Links related events into messages, operations, faults and marks, in one pass. */
-  #tie(): void {
+  #linkEvents(): void {
     const openFaults = new Map<number, FaultSpan>();
     let committed = 0;
     for (let i = 0; i < this.length; i++) {
       switch (this.kind[i] as number) {
         case EventKind.send:
-          this.#send(i);
+          this.#addMessage(i);
           break;
         case EventKind.deliver:
         case EventKind.drop:
         case EventKind.duplicate:
-          this.#end(i);
+          this.#addMessageOutcome(i);
           break;
         case EventKind.invoke:
-          this.#invoke(i);
+          this.#addOperation(i);
           break;
         case EventKind.return:
-          this.#return(i);
+          this.#completeOperation(i);
           break;
         case EventKind.yield:
           this.#operationOf[i] = this.#operationOf[this.a[i] as number] as number;
@@ -207,7 +215,7 @@ export class Run {
           this.marks.fault.push(i);
           break;
         case EventKind.faultBegin:
-          this.#fault(i, openFaults);
+          this.#addFault(i, openFaults);
           break;
         case EventKind.faultEnd: {
           const fault = openFaults.get(this.a[i] as number);
@@ -220,13 +228,15 @@ export class Run {
           break;
       }
     }
+
+    // `illegal` names the operation that cannot be linearized, by the event that invoked it.
     const illegal = this.record.illegal;
     const operation = illegal && this.operationOf(illegal.operation);
     if (operation) this.marks.violation.push(operation.returned ?? operation.invoked);
     this.marks.violation.sort((x, y) => x - y);
   }
 
-  #send(event: number): void {
+  #addMessage(event: number): void {
     const [kind, replyTo, ...content] = this.data[event] as [number, number, ...unknown[]];
     const number = this.messages.length;
     const request = replyTo < 0 ? null : (this.#messageOf[replyTo] as number);
@@ -249,7 +259,8 @@ export class Run {
     });
   }
 
-  #end(event: number): void {
+  /** Notes that a message was delivered, dropped or duplicated. */
+  #addMessageOutcome(event: number): void {
     const number = this.#messageOf[this.a[event] as number] as number;
     const message = this.messages[number];
     if (!message) return;
@@ -262,7 +273,7 @@ export class Run {
     if (this.kind[event] === EventKind.drop) message.isLost = message.ends.length === 1;
   }
 
-  #invoke(event: number): void {
+  #addOperation(event: number): void {
     const [f = "", key = "", argument = "", side] = (this.data[event] as number[]).map((id) => this.text(id));
     const isWatch = this.hasPrograms && (f === "watch" || f === "follow");
     const number = this.operations.length;
@@ -285,7 +296,7 @@ export class Run {
     });
   }
 
-  #return(event: number): void {
+  #completeOperation(event: number): void {
     const number = this.#operationOf[this.a[event] as number] as number;
     const operation = this.operations[number];
     if (!operation) return;
@@ -295,7 +306,7 @@ export class Run {
     operation.answer = this.text(this.data[event] as number);
   }
 
-  #fault(event: number, open: Map<number, FaultSpan>): void {
+  #addFault(event: number, open: Map<number, FaultSpan>): void {
     const [kind, text, ...servers] = this.data[event] as number[];
     const number = this.a[event] as number;
     const words = { kind: this.text(kind as number), text: this.text(text as number) };

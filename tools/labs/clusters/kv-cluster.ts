@@ -52,18 +52,19 @@ export class LabClerk {
   }
 
   async get(key: string): Promise<string> {
-    return (await this.#noted("get", key, undefined, () => this.clerk.get(key))) as string;
+    return (await this.#record("get", key, undefined, () => this.clerk.get(key))) as string;
   }
 
   async put(key: string, value: string): Promise<void> {
-    await this.#noted("put", key, value, () => this.clerk.put(key, value));
+    await this.#record("put", key, value, () => this.clerk.put(key, value));
   }
 
   async append(key: string, value: string): Promise<void> {
-    await this.#noted("append", key, value, () => this.clerk.append(key, value));
+    await this.#record("append", key, value, () => this.clerk.append(key, value));
   }
 
-  async #noted(f: "get" | "put" | "append", key: string, value: string | undefined, call: () => Promise<unknown>) {
+  /** Makes a call, and records it in the history, for the linearizability check, and in the journal, for reports. */
+  async #record(f: "get" | "put" | "append", key: string, value: string | undefined, call: () => Promise<unknown>) {
     this.#count();
     const token = this.#history.invoke(this.#process, f, key, value);
     const invoked = this.#journal?.invoked(this.#process, f, key, value ?? "");
@@ -86,6 +87,7 @@ export function journalApplied(
   { applyCh }: Raft,
   isCurrent: () => boolean,
 ): void {
+  // Only a `Channel` can be observed without consuming it, and a solution may use any async iterable.
   if (!(applyCh instanceof Channel)) return;
   (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
     if (isCurrent()) lab.journal?.applied(server, msg);
@@ -175,7 +177,10 @@ export abstract class StoreCluster<C> implements Meter {
 
   // ---- clerks
 
-  /** Creates a clerk with its own endpoints to every server, in random order. Only those to `reachable` work. */
+  /**
+   * Creates a clerk with its own endpoints to every server, in random order. Only those to `reachable` work. A test
+   * passes `link`, a proxy in front of those endpoints, in order to lose or repeat the clerk's messages.
+   */
   makeClerk(reachable: readonly number[] = this.all, link?: ClerkLink): C {
     if (link !== undefined) this.hasFaults = true;
     // The order is shuffled, so that a clerk cannot assume that `ends[i]` leads to server i.
@@ -257,6 +262,8 @@ export class VersionedCluster extends StoreCluster<RecordedClerk> {
       knownTerm = term;
       return result;
     };
+
+    // A put may return ErrMaybe only if the clerk had to resend it, which it need not do without faults and elections.
     const isCalm = (): boolean => !this.hasFaults && knownTerm === this.highestTerm;
     return this.history.record({ ...checkingDoubts(clerk, link, isCalm), get });
   }

@@ -1,6 +1,10 @@
 // The lab tester's rule tests (see rule.ts) of lab 2A for a server that counts votes, leads and steps down. All logs
-// are empty. The test decides what each peer does with a request: "answer", "refuse", or "hold" it until `release`.
-// `only` names the peers that answer. `script.check` fails the test if its condition is false.
+// are empty. Unless a test sets the size, the server under test is S1, and its peers are S0 and S2.
+//
+// `script.voters` decides what each peer does with a request for a vote: "answer", "refuse", or "hold" the reply until
+// `release`. `only` names the peers that answer a leader. Their replies come from twins, which are other instances of
+// the student's Raft with paused timers. `script.check` reports a violation of the rule, and `script.require` a failed
+// setup.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Begin, Rule } from "./rule.js";
@@ -35,13 +39,13 @@ const winsWithMajority: Rule = {
   async play(begin) {
     for (const size of SIZES) {
       const script = begin({ size });
-      const voters = script.peers.slice(-votesNeeded(size));
-      script.voters = (peer) => (voters.includes(peer) ? "answer" : "hold");
+      const supporters = script.peers.slice(-votesNeeded(size));
+      script.voters = (peer) => (supporters.includes(peer) ? "answer" : "hold");
       await awaitFirstElection(script);
       const leads = await script.until(2 * REACTION_MS, () => script.isLeader);
       script.check(
         leads,
-        `${script.name} does not lead with ${voters.length + 1} of ${size} votes, including its own`,
+        `${script.name} does not lead with ${supporters.length + 1} of ${size} votes, including its own`,
         ...script.held,
       );
     }
@@ -55,15 +59,15 @@ const needsMajority: Rule = {
   async play(begin) {
     for (const size of SIZES) {
       const script = begin({ size });
-      const voters = script.peers.slice(0, votesNeeded(size) - 1);
-      script.voters = (peer) => (voters.includes(peer) ? "answer" : "refuse");
+      const supporters = script.peers.slice(0, votesNeeded(size) - 1);
+      script.voters = (peer) => (supporters.includes(peer) ? "answer" : "refuse");
       await awaitFirstElection(script);
       // Several elections show whether votes carry over.
       const lastTerm = script.term + 3;
       await script.until(3 * ELECTION_LIMIT_MS, () => script.isLeader || script.term > lastTerm);
       script.check(
         !script.isLeader,
-        `${script.name} leads term ${script.term} with ${voters.length + 1} of ${size} votes, including its own`,
+        `${script.name} leads term ${script.term} with ${supporters.length + 1} of ${size} votes, including its own`,
       );
     }
   },
@@ -116,6 +120,7 @@ const sendsHeartbeats: Rule = {
       const script = begin();
       const { name, me } = script;
       const { term } = await elect(script, (to) => (to === silent ? "hold" : "answer"));
+
       const findLast = (): Call | undefined =>
         script.calls.findLast(({ to, request }) => to === peer && request.rpc !== "RequestVote");
       const meanwhile = silent === null ? "" : `, while S${silent} does not reply`;
@@ -129,6 +134,8 @@ const sendsHeartbeats: Rule = {
         !("leaderId" in request) || request.leaderId === me,
         `${name} sent a heartbeat with another server's leaderId`,
       );
+
+      // Let the follower's timers run. If it then makes a call, it has timed out.
       const follower = script.twin(peer);
       const { callCount } = follower;
       follower.thaw();

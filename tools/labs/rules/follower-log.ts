@@ -46,7 +46,8 @@ const checksConsistency: Rule = {
   place: "Figure 2, AppendEntries RPC, step 2; §5.3",
   says: "If the follower has no entry of prevLogTerm at prevLogIndex, it replies false. That also holds for a heartbeat.",
   async play(begin) {
-    const cases: readonly (readonly [own: Terms, leader: Terms])[] = [
+    // `prefix` is the leader's log up to prevLogIndex.
+    const cases: readonly (readonly [own: Terms, prefix: Terms])[] = [
       [[], [1]],
       [
         [1, 1],
@@ -168,14 +169,16 @@ const refusalKeepsLog: Rule = {
   async play(begin) {
     const own = [1, 3];
     for (const [term, leader, after] of [
-      [2, [1, 2, 2], 1],
-      [4, [1, 3, 3, 4], 3],
+      [2, [1, 2, 2], 1], // The term is too old.
+      [4, [1, 3, 3, 4], 3], // The follower lacks index 3.
     ] as const) {
       const script = begin();
       await load(script, 3, own);
       await append(script, term, leader, { after });
       await expectLog(script, own);
     }
+
+    // The leaderCommit of a refused request must not commit the follower's conflicting entries.
     const script = begin();
     await load(script, 1, [1, 1]);
     await append(script, 2, [2, 2], { after: 2, commit: 2 });
@@ -252,6 +255,7 @@ export async function expectVotesByLog(
     for (const indexStep of [0, 1, -1]) {
       const script = begin();
       await prepare(script);
+      // A server may ignore candidates while it knows a leader (§6), so let it time out first.
       await campaign(script);
       const log = repeat(own.at(-1)! + termStep, own.length + indexStep);
       const isUpToDate = termStep > 0 || (termStep === 0 && indexStep >= 0);

@@ -1,6 +1,8 @@
 // The lab tester's rule tests (see rule.ts) of lab 2D for InstallSnapshot (Figure 13): first its receiver, then its
 // sender. A log is written as the terms of its entries. The server under test has the peers S0 and S2, and `only` names
-// those that answer it.
+// those that answer it. `script.followers` decides the fate of each call that it makes as a leader: "answer", "lose",
+// or "hold" the reply until `release`. A leader without a majority may step down, so tests check `isLeader` before
+// they give it commands.
 import { checkStoredSnapshot, loadAndCompact, LONG_LOG, SNAPSHOT_INDEX, takeSnapshot } from "./compaction.js";
 import { elect, type Leadership, only } from "./leadership.js";
 import { indexOfSnapshot, repeat, termAt, type Terms } from "./messages.js";
@@ -25,14 +27,18 @@ import {
   snapshotRequest,
 } from "./steps.js";
 
-/** The leader's log in the tests of the receiver, and the index of its snapshot. */
+/**
+ * The leader's log in the tests of the receiver, and the index of the snapshot that it sends. The tests of the sender
+ * use `LONG_LOG` and `SNAPSHOT_INDEX` instead.
+ */
 const LOG: Terms = [1, 1, 2, 3, 4, 4];
-const INDEX = 4;
-const COVERED = LOG.slice(0, INDEX);
+const INSTALL_INDEX = 4;
+const COVERED = LOG.slice(0, INSTALL_INDEX);
 /** Long enough for a leader that steps back by one entry per heartbeat. */
 const BACKTRACK_LIMIT_MS = 4 * ELECTION_LIMIT_MS;
 
-function install(script: Script, index = INDEX): Promise<Answer> {
+/** Sends the server a snapshot of LOG, in a term that is newer than its own and than every term in LOG. */
+function install(script: Script, index = INSTALL_INDEX): Promise<Answer> {
   return script.send(snapshotRequest(script, Math.max(5, newTerm(script)), LOG, index));
 }
 
@@ -52,9 +58,9 @@ const installs: Rule = {
       const script = begin();
       await load(script, 1, own, { commit: own.length / 2 });
       await install(script);
-      await expectApplied(script, LOG, INDEX);
+      await expectApplied(script, LOG, INSTALL_INDEX);
       await expectLog(script, COVERED);
-      await expectToGoOn(script, INDEX);
+      await expectToGoOn(script, INSTALL_INDEX);
     }
   },
 };
@@ -64,12 +70,12 @@ const replacesConflictingLog: Rule = {
   place: "Figure 13, step 7",
   says: "If the entry at lastIncludedIndex has another term than lastIncludedTerm, the follower discards its entire log.",
   async play(begin) {
-    for (const length of [INDEX, INDEX + 3]) {
+    for (const length of [INSTALL_INDEX, INSTALL_INDEX + 3]) {
       const script = begin();
       await load(script, 1, repeat(1, length));
       await install(script);
       await expectLog(script, COVERED);
-      await expectApplied(script, LOG, INDEX);
+      await expectApplied(script, LOG, INSTALL_INDEX);
     }
   },
 };
@@ -88,7 +94,7 @@ const keepsMatchingSuffix: Rule = {
       }
       await install(script);
       await expectLog(script, LOG);
-      await expectAppliedAtMost(script, LOG, INDEX);
+      await expectAppliedAtMost(script, LOG, INSTALL_INDEX);
       await expectToGoOn(script, LOG.length);
     }
   },
@@ -102,20 +108,20 @@ const neverStepsBack: Rule = {
     for (const source of ["entries", "a snapshot", "a snapshot, and a restart"]) {
       const script = begin();
       if (source === "entries") {
-        await load(script, 4, LOG, { upTo: INDEX + 1, commit: INDEX + 1 });
+        await load(script, 4, LOG, { upTo: INSTALL_INDEX + 1, commit: INSTALL_INDEX + 1 });
       } else {
-        await install(script, INDEX + 1);
+        await install(script, INSTALL_INDEX + 1);
       }
-      await expectApplied(script, LOG, INDEX + 1);
+      await expectApplied(script, LOG, INSTALL_INDEX + 1);
       if (source === "a snapshot, and a restart") script.restart();
       // A late heartbeat must not lower commitIndex, on which the check of the snapshot may rely.
-      await append(script, newTerm(script), LOG, { after: INDEX + 1, upTo: INDEX + 1, commit: 1 });
-      for (const index of [INDEX, INDEX + 1]) {
+      await append(script, newTerm(script), LOG, { after: INSTALL_INDEX + 1, upTo: INSTALL_INDEX + 1, commit: 1 });
+      for (const index of [INSTALL_INDEX, INSTALL_INDEX + 1]) {
         await install(script, index);
-        await expectAppliedAtMost(script, LOG, INDEX + 1);
-        if (source === "a snapshot") checkStoredSnapshot(script, INDEX + 1);
+        await expectAppliedAtMost(script, LOG, INSTALL_INDEX + 1);
+        if (source === "a snapshot") checkStoredSnapshot(script, INSTALL_INDEX + 1);
       }
-      await expectToGoOn(script, INDEX + 1);
+      await expectToGoOn(script, INSTALL_INDEX + 1);
     }
   },
 };
@@ -127,10 +133,10 @@ const savesSnapshot: Rule = {
   async play(begin) {
     const script = begin();
     await load(script, 5, [1, 1]);
-    script.restart((await script.send(snapshotRequest(script, 5, LOG, INDEX))).disk);
-    checkStoredSnapshot(script, INDEX);
+    script.restart((await script.send(snapshotRequest(script, 5, LOG, INSTALL_INDEX))).disk);
+    checkStoredSnapshot(script, INSTALL_INDEX);
     await expectLog(script, COVERED);
-    await expectToGoOn(script, INDEX);
+    await expectToGoOn(script, INSTALL_INDEX);
   },
 };
 
@@ -145,8 +151,8 @@ const ignoresLateSnapshotCall: Rule = {
     await install(script);
     takeSnapshot(script, 2);
     await expectLog(script, COVERED);
-    checkStoredSnapshot(script, INDEX);
-    await expectToGoOn(script, INDEX);
+    checkStoredSnapshot(script, INSTALL_INDEX);
+    await expectToGoOn(script, INSTALL_INDEX);
   },
 };
 
@@ -157,7 +163,7 @@ const refusesOldTerm: Rule = {
   async play(begin) {
     const script = begin();
     await load(script, 6, [1]);
-    const request = snapshotRequest(script, 5, LOG, INDEX);
+    const request = snapshotRequest(script, 5, LOG, INSTALL_INDEX);
     const { term } = await script.send(request);
     script.check(term === 6, `${script.name} was in term 6, and replied with term ${term}`);
     await expectNoTimerReset(script, request, "snapshots of an older term");
@@ -175,21 +181,25 @@ const countsAsLeader: Rule = {
     await install(follower);
     // The server already has this snapshot, so only the term changes.
     const term = newTerm(follower);
-    const reply = await follower.send(snapshotRequest(follower, term, LOG, INDEX));
+    const reply = await follower.send(snapshotRequest(follower, term, LOG, INSTALL_INDEX));
     follower.check(reply.term === term, `${follower.name} answered a request of term ${term} with term ${reply.term}`);
     await expectTermAfterRestart(follower, reply, term);
 
     const waiting = begin();
-    await expectTimerReset(waiting, snapshotRequest(waiting, 5, LOG, INDEX), "an InstallSnapshot from its leader");
+    await expectTimerReset(
+      waiting,
+      snapshotRequest(waiting, 5, LOG, INSTALL_INDEX),
+      "an InstallSnapshot from its leader",
+    );
 
     const candidate = begin();
     await append(candidate, 4);
-    await expectToYield(candidate, (ownTerm) => snapshotRequest(candidate, ownTerm, LOG, INDEX));
+    await expectToYield(candidate, (ownTerm) => snapshotRequest(candidate, ownTerm, LOG, INSTALL_INDEX));
 
     const leader = begin();
     await append(leader, 4);
     const newer = (await elect(leader, only())).term + FAR_AHEAD;
-    await leader.send(snapshotRequest(leader, newer, LOG, INDEX));
+    await leader.send(snapshotRequest(leader, newer, LOG, INSTALL_INDEX));
     await expectFollower(leader, newer);
   },
 };
@@ -253,6 +263,7 @@ const sendsSnapshot: Rule = {
       if (source === "snapshot(), and a restart") script.restart();
       const { term } = await leadWithSnapshot(script, [], () => "lose");
       const call = await awaitSnapshotCall(script);
+      // The report needs only the messages to S2.
       script.transcript.keepOnly(2);
       if (call?.request.rpc !== "InstallSnapshot") {
         return script.check(false, `${name} sent no InstallSnapshot to S2, whose log is empty`);
@@ -290,6 +301,7 @@ const continuesWithEntries: Rule = {
       const leader = await leadWithSnapshot(script, behind, () => "answer");
       await leader.expectFollowersToApply(leader.start());
     }
+
     const script = begin();
     const leader = await sendFirstSnapshot(script, "lose");
     script.transcript.note("the first InstallSnapshot is lost");

@@ -1,6 +1,10 @@
 // The lab tester's rule tests (see rule.ts) of lab 2B for a leader: start(), replication and the commit index. A log is
 // written as the terms of its entries. The test decides the fate of each call to a peer: "answer", "lose", or "hold"
 // the reply until `release`. `only` names the peers that answer, so `only()` loses every call.
+//
+// The peers are twins: other instances of the student's Raft, whose timers are paused. `leader.start(count)` starts
+// that many commands, and returns the index of the last. A leader without a majority may step down, so tests check
+// `isLeader` before they give it commands.
 import { APPLY_MS } from "./calibrate.js";
 import { elect, only } from "./leadership.js";
 import { type Entry, lastIndexOf, type Terms } from "./messages.js";
@@ -43,6 +47,7 @@ const refusesStart: Rule = {
       const { isLeader } = script.server.raft.start("a command");
       script.transcript.note(`start() on ${script.name} returns isLeader: ${isLeader}`);
       script.check(!isLeader, `${script.name} is a ${role}, but start() returned isLeader: true`);
+      // This waits for the server's next election, which makes it a candidate for the second pass.
       await expectLastEntry(script, [1, 2]);
     }
   },
@@ -134,6 +139,7 @@ const appliesFalsyCommands: Rule = {
     for (const command of [0, "", false]) {
       last = script.server.raft.start(command).index;
       script.transcript.note(`start(${JSON.stringify(command)}) on ${script.name} returns index ${last}`);
+      // The checks below compare what is applied with `entries`.
       leader.entries[last - 1] = { term: leader.term, command };
     }
     await leader.expectCommit(last);
@@ -152,7 +158,9 @@ const needsMajority: Rule = {
       leader.start();
       await leader.expectNoEarlyCommit();
     }
-    // The followers drop out one after the other, at indexes of one, two and three digits.
+
+    // The followers drop out one after the other, at indexes of one, two and three digits, which sort differently as
+    // strings.
     for (const [size, batches] of [
       [4, [9, 91]],
       [5, [9, 1, 90]],
@@ -255,6 +263,7 @@ const survivesLateReplies: Rule = {
     await loadTwin(script, 0, own);
     const leader = await elect(script, (peer) => (peer === 2 ? "hold" : "answer"), own);
     for (let i = 0; i < 5; i++) await leader.expectCommit(leader.start());
+    // S2's replies arrive late: the oldest first, and after the leader has acted on it, the others in reverse order.
     const late = script.held;
     script.followers = only(0, 2);
     await script.release(late.splice(0, 1));
@@ -262,12 +271,13 @@ const survivesLateReplies: Rule = {
     await script.release(late.toReversed());
     await leader.expectFollowersToApply(leader.start());
 
-    const refused = begin();
-    await load(refused, 2, own);
-    const lonely = await elect(refused, () => "hold", own);
+    // Both followers have empty logs, so all their late replies are refusals.
+    const second = begin();
+    await load(second, 2, own);
+    const lonely = await elect(second, () => "hold", own);
     const index = lonely.start();
-    await refused.until(REACTION_MS, () => refused.held.some((call) => carries(call, index)));
-    await refused.release(await holdFirstReplies(refused));
+    await second.until(REACTION_MS, () => second.held.some((call) => carries(call, index)));
+    await second.release(await holdFirstReplies(second));
     await lonely.expectNoEarlyCommit();
   },
 };
@@ -325,9 +335,13 @@ async function leadTwice(script: Script, oldReplies: "answer" | "hold"): Promise
   await script.until(APPLY_MS, () => script.calls.some((call) => call.to === 0 && carries(call, index)));
   await script.sleep(SEND_MS);
   script.followers = only();
+
+  // The other leader's log has one entry, of its own term.
   const term = newTerm(script);
   await load(script, term, [term]);
   await campaign(script);
+
+  // Only S2 gets the new entries. They would seem to have a majority if S0's old replies counted.
   const second = await elect(script, only(2), [term]);
   const last = second.start(2);
   await script.until(APPLY_MS, () => second.confirmedBy(2) >= last);

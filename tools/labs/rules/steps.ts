@@ -1,5 +1,6 @@
 // The steps and checks that many of the lab tester's rule tests (see rule.ts) share. A `Script` is one test case: a
-// server of the student's Raft, whose peers the test plays.
+// server of the student's Raft, whose peers the test plays. A log is written as the terms of its entries.
+// `script.check` reports a violation of the rule under test, and `script.require` a failed setup.
 import { describeData } from "../../../sim/internal.js";
 import { APPLY_MS } from "./calibrate.js";
 import {
@@ -29,7 +30,8 @@ export const REACTION_MS = 200;
 export const SEND_MS = 20;
 /** A server does not advance by this many terms through its own elections during a case. */
 export const FAR_AHEAD = 20;
-const LONGEST_COMMAND = 40;
+/** Messages shorten a command to this many characters. */
+const SHOWN_COMMAND_LENGTH = 40;
 
 /** The peer that plays the leader. */
 export const leaderOf = (script: Script): number => script.peers[0]!;
@@ -88,7 +90,10 @@ export async function load(script: Script, term: number, log: Terms, slice?: Sli
   return answer;
 }
 
-/** Gives a twin a log. */
+/**
+ * Gives a log to a peer's twin: the instance of the student's Raft that answers for that peer. The request names the
+ * server under test as its sender, because that server will be the twin's leader.
+ */
 export async function loadTwin(script: Script, peer: number, log: Terms): Promise<void> {
   const request = { ...appendRequest(script, log.at(-1) ?? 1, log), leaderId: script.me };
   script.require((await script.send(request, peer)).isAccepted, `S${peer} refused entries that follow its log`);
@@ -218,8 +223,8 @@ export function describeApplied({ me, appliedIndex }: Replica): string {
 }
 
 /**
- * Checks that a server has applied each entry once and in order. A gap in `entries` stands for a no-op. A wrong order
- * violates `orderRule`, by default the rule under test.
+ * Checks that a server has applied each entry once and in order. `entries` has a gap if the leader has added a no-op of
+ * its own, whose content is not checked. A wrong order violates `orderRule`, by default the rule under test.
  */
 export function checkOrder(
   script: Script,
@@ -246,7 +251,7 @@ export function checkOrder(
       if (index !== position + 1) {
         throw new RuleViolation(`${name} applied index ${index} when index ${position + 1} was next`, orderRule);
       }
-      const command = describeData(msg.command, LONGEST_COMMAND);
+      const command = describeData(msg.command, SHOWN_COMMAND_LENGTH);
       script.check(
         !entry || msg.command === entry.command,
         `${name} applied ${command} at index ${index}, which holds "${String(entry?.command)}"`,

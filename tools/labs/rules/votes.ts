@@ -1,5 +1,6 @@
-// The lab tester's rule tests (see rule.ts) of lab 2A for a server that has no votes yet: its terms, its own vote and
-// its election timer. All logs are empty.
+// The lab tester's rule tests (see rule.ts) of lab 2A for a follower or candidate: its terms, the vote that it grants,
+// and its election timer. No peer votes for it, and all logs are empty. Unless a test sets the size, the server under
+// test is S1, and its peers are S0 and S2. `campaign` waits until it times out and requests votes.
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";
 import type { Call, Script } from "./script.js";
@@ -28,7 +29,7 @@ const startsElection: Rule = {
     for (const me of [1, 0]) {
       const script = begin({ size: 4, me });
       const { name, peers, calls } = script;
-      // A server may start its first election before makeRaft has returned.
+      // The term before the first election. A server that has already made a call began that election in makeRaft.
       const term = script.server.callCount > 0 ? 0 : script.term;
       script.voters = () => "hold";
       script.check(!script.isLeader, `${name} claims to be the leader when it starts`);
@@ -48,6 +49,7 @@ const startsElection: Rule = {
         `${name} requested votes with candidateId ${request.candidateId}`,
         first,
       );
+
       const findMissing = (): number | undefined => peers.find((peer) => calls.every(({ to }) => to !== peer));
       await script.until(REACTION_MS, () => findMissing() === undefined);
       script.check(
@@ -136,6 +138,7 @@ const refusesOldVoteRequest: Rule = {
     for (const hasVoted of [false, true]) {
       const script = begin();
       if (hasVoted) await campaign(script);
+      // The older term, `term - 1`, is thus also one in which the server has not voted for itself.
       const term = newTerm(script) + 1;
       await script.send(hasVoted ? voteRequest(2, term) : appendRequest(script, term));
       const reply = await script.send(voteRequest(2, term - 1));
@@ -192,7 +195,7 @@ const votesOnce: Rule = {
         (await script.send(voteRequest(first, term))).isAccepted,
         `${script.name} refused the first candidate`,
       );
-      // The round in which S2 asks first has passed by then, so only a vote for S0 is forgotten.
+      // The case with S2 runs first. If only the case with S0 fails, the server probably treats the id 0 as no vote.
       const hint = first === 0 ? ". A vote for S2 was kept: does a test such as !votedFor take 0 for no vote?" : "";
       await expectRefusal(script, rival, term, `S${first}`, hint);
       await script.send({ ...appendRequest(script, term), leaderId: first });

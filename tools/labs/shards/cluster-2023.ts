@@ -41,6 +41,7 @@ export class CtrlerClerk {
       Array.isArray(groups) && Array.isArray(shards) && shards.length === SHARD_COUNT_2023,
       `query(${number ?? ""}) returned ${describeData(config, 60)}, expected a ShardConfig of ${SHARD_COUNT_2023} shards`,
     );
+    // The history fails the test if another configuration had the same number.
     this.#groups.history.stored(config);
     return structuredClone(config);
   }
@@ -65,6 +66,7 @@ export class CtrlerCluster {
 
   private constructor(lab: Lab) {
     this.#lab = lab;
+    // The report of a failure gives the student this advice if no group has a leader.
     const advice = 'If your Raft is unfinished, import makeRaft from "kvraft/labs" in configsrv.ts and shardsrv.ts.';
     this.groups = new Groups(lab, shardOfKey2023, advice);
     const { startConfigServer } = lab.subject.solutions;
@@ -127,6 +129,7 @@ export class ShardKVCluster {
     for (const name of GROUPS) this.groups.create(name, this.#startServer, maxRaftState);
     this.admin = ctrlers.makeClerk();
     this.clerk = this.makeClerk();
+
     const client = this.groups.makeClient();
     const mover = lab.subject.solutions.makeMover?.(this.#optionsOf(client));
     if (mover) void lab.spawn(() => client.whileAlive(mover.run()));
@@ -136,6 +139,7 @@ export class ShardKVCluster {
   /** A server gets a new client at each start, so that a server which is shut down can call no other group. */
   readonly #startServer: StartServer = (options) => {
     const client = this.groups.makeClient();
+    // Reports show the server's requests about a shard as the steps of that shard's move.
     noteSteps(client, `group ${options.group}`, this.groups.history);
     const outside = { configServers: this.ctrlers.endsFor(client), endsOf: client.endsOf };
     const server = this.#lab.subject.solutions.startShardServer({ ...options, ...outside });
@@ -148,6 +152,7 @@ export class ShardKVCluster {
 
   #optionsOf(client: ShardClient, ctrlers = this.ctrlers): ShardClerkOptions & ClientExtras {
     const { endsOf, signal } = client;
+    // A client reaches only the servers of its own `Groups`, so another configuration service needs one of its own.
     const configServers = ctrlers.endsFor(ctrlers === this.ctrlers ? client : ctrlers.groups.makeClient());
     return { configServers, endsOf, runtime: this.#lab.runtime, signal, history: this.groups.history };
   }
@@ -160,6 +165,7 @@ export class ShardKVCluster {
   makeClerk(ctrlers = this.ctrlers): Clerk {
     const client = this.groups.makeClient();
     const routed = this.#lab.subject.solutions.makeShardClerk(this.#optionsOf(client, ctrlers));
+    // `LabClerk` records each operation for the linearizability check. It need not count, because `operation` does.
     const clerk = new LabClerk(routed, this.#operations, client.number, () => {});
     return {
       get: (key) => this.groups.operation(client, "get", key, clerk.get(key)),
@@ -195,10 +201,10 @@ export class ShardKVCluster {
     const arrivals = (shards ?? [...owners.keys()]).map((shard) => {
       return { shard, ...startTask(this.#lab, () => this.#untilServed(shard, owners[shard] as string)) };
     });
-    const late = (): number | undefined => arrivals.find((arrival) => !arrival.isDone())?.shard;
-    if (await holdsWithin(this.#lab, GENEROUS_MS, () => late() === undefined)) return;
+    const findLateShard = (): number | undefined => arrivals.find((arrival) => !arrival.isDone())?.shard;
+    if (await holdsWithin(this.#lab, GENEROUS_MS, () => findLateShard() === undefined)) return;
     throw new ShardError(
-      late() as number,
+      findLateShard() as number,
       `it has not reached its owner after ${GENEROUS_MS / 1000} s`,
       "servesOthers",
     );
@@ -242,8 +248,8 @@ export class ShardKVCluster {
     try {
       checkValue(key, value, this.values.get(key) ?? "");
     } catch (error) {
-      const { message, broken } = error as LabError;
-      throw new ShardError(shardOfKey2023(key), message, broken);
+      const { message, broken: guarantee } = error as LabError;
+      throw new ShardError(shardOfKey2023(key), message, guarantee);
     }
   }
 

@@ -202,6 +202,7 @@ suite2B.test("leader backs up quickly over incorrect follower logs (2B)", async 
   for (const i of trio) cluster.connect(i);
   await agreeFifty();
   const leader2 = await cluster.checkOneLeader();
+  // `other` is one of the trio's two followers.
   const other = leader2 === trio[0] ? (leader2 + 1) % servers : trio[0]!;
   cluster.disconnect(other);
   proposeFifty(leader2);

@@ -1,4 +1,5 @@
-// The lab tester's suite for MIT 6.824's lab 4B, the sharded store.
+// The lab tester's suite for MIT 6.824's lab 4B, the sharded store. Three groups, numbered 0 to 2, join and leave
+// while clerks use ten shards. After each test, all operations are checked for linearizability.
 //
 // Unlike the course's suite, this one waits up to 20 s for shards before it shuts down their old group. Its test with
 // restarts pauses 25 ms between appends.
@@ -102,7 +103,8 @@ test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
   const { network } = cluster.groups.cluster(GROUPS[0] as string);
   const before = network.getTotalCount();
   await checkHalfServed(lab, cluster, () => cluster.makeClerk(other.ctrlers));
-  // The course's clerk pauses for 100 ms after a rejection. Five such clerks and Raft stay far below this limit.
+  // `checkHalfServed` has watched the five rejected clerks for 2 s. The course's clerk pauses for 100 ms after a
+  // rejection. Five such clerks and Raft stay far below this limit.
   const calls = network.getTotalCount() - before;
   check(calls <= 1000, `group 0 got ${calls} calls in 2 s, so the rejected clerks do not pause`);
 });
@@ -279,6 +281,7 @@ test("unreliable 3", UNRELIABLE, async (lab, cluster) => {
     }
   };
   await withClients(lab, cluster, step, () => unreliableSchedule(lab, cluster));
+  // The final values are unknown, but these reads are part of the linearizability check.
   for (const key of cluster.values.keys()) await cluster.clerk.get(key);
 });
 
@@ -348,9 +351,9 @@ test("partial migration shard access, challenge 2", UNRELIABLE, async (lab, clus
   cluster.shutdown(0);
   await cluster.leave(0, 2);
   await lab.sleep(1000);
+  await cluster.untilMoved(shards);
   // With group 2 down as well, only group 1 can answer: it must serve what has arrived, although group 0's shards never
   // will.
-  await cluster.untilMoved(shards);
   cluster.shutdown(2);
   await checkUsable(cluster, shards, "-2");
 });

@@ -1,5 +1,8 @@
 // The lab tester's rule tests for the key/value labs. Each loses or repeats the messages of one clerk, so that a single
-// rule decides the result.
+// rule decides the result. `link.script(fate)` sets the fate of that clerk's calls, and starts to record them.
+//
+// The first part tests the store with versioned puts (labs kvsrv and kv), and the second the store with appends (labs
+// 3A and 3B).
 
 import { ClerkLink } from "../clusters/clerk-link.js";
 import type { PutResult } from "../contract-2025.js";
@@ -23,8 +26,8 @@ function linkOf(lab: Lab): ClerkLink {
   return link;
 }
 
-/** Awaits a call that nothing holds up any longer. */
-function returned<T>(lab: Lab, what: string, call: Promise<T>): Promise<T> {
+/** Awaits a call that nothing holds up any longer, and fails the test if it does not return in time. */
+function expectReturn<T>(lab: Lab, what: string, call: Promise<T>): Promise<T> {
   const complain = (): string =>
     `${what} has not returned in ${CALL_TIMEOUT_MS / 1000} s, although all messages arrive`;
   return within(lab, CALL_TIMEOUT_MS, call, complain, "resends");
@@ -44,8 +47,8 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
       const link = linkOf(lab);
       const clerk = makeClerk(link);
       // A clerk that has not found the leader yet may have to resend its first put.
-      await returned(lab, "get(k)", clerk.check("k", "", 0));
-      await returned(lab, "put(k)", clerk.expectPut("k", "first", 0, "OK"));
+      await expectReturn(lab, "get(k)", clerk.check("k", "", 0));
+      await expectReturn(lab, "put(k)", clerk.expectPut("k", "first", 0, "OK"));
       await body({ lab, link, clerk, other: makeClerk() });
     });
 
@@ -60,7 +63,7 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
     await lab.sleep(OUTAGE_MS);
     await meanwhile();
     link.script("deliver");
-    return await returned(lab, "put(k)", put);
+    return await expectReturn(lab, "put(k)", put);
   };
 
   rule("a get is resent until a server replies", async ({ lab, link, clerk }) => {
@@ -68,7 +71,7 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
     const get = lab.spawn(() => clerk.get("k"));
     await lab.sleep(OUTAGE_MS);
     link.script("deliver");
-    const { err, version } = await returned(lab, "get(k)", get);
+    const { err, version } = await expectReturn(lab, "get(k)", get);
     if (version !== 1) throw new LabError(`get(k) returned ${err}, although no server had replied`, "resends");
   });
 
@@ -79,7 +82,7 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
   });
 
   rule("a put whose reply is lost is not reported as refused", async (scene) => {
-    // The history fails the test as soon as a put that was read returns ErrVersion or ErrNoKey.
+    // The other clerk reads the new value. The history then fails the test if the put returns ErrVersion or ErrNoKey.
     await putDuring(scene, "loseReply", () => scene.other.get("k"));
     await scene.other.check("k", "second", 2);
   });
@@ -102,13 +105,18 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
   });
 }
 
+// ---- the store with appends
+
+/** A test's cluster, in which `clerk` has put "a" into the key "k". `link` controls that clerk's messages. */
 interface Store {
   readonly lab: Lab;
   readonly cluster: KVCluster;
   readonly link: ClerkLink;
   readonly clerk: LabClerk;
-  /** Fails the test, for the rule `broken`, unless another clerk reads `value`. `after` says what has happened. */
-  readonly expect: (value: string, after: string, broken?: Promised) => Promise<void>;
+  /**
+   * Fails the test, as a violation of `guarantee`, unless another clerk reads `value`. `after` says what has happened.
+   */
+  readonly expect: (value: string, after: string, guarantee?: Promised) => Promise<void>;
 }
 
 function storeRule(suite: Suite, title: string, maxRaftState: number, body: (store: Store) => Promise<void>): void {
@@ -117,11 +125,11 @@ function storeRule(suite: Suite, title: string, maxRaftState: number, body: (sto
     const link = linkOf(lab);
     const clerk = cluster.makeClerk(cluster.all, link);
     const reader = cluster.makeClerk();
-    await returned(lab, "put(k)", clerk.put("k", "a"));
-    const expect = async (value: string, after: string, broken: Promised = "exactlyOnce"): Promise<void> => {
-      const found = await returned(lab, "get(k)", reader.get("k"));
+    await expectReturn(lab, "put(k)", clerk.put("k", "a"));
+    const expect = async (value: string, after: string, guarantee: Promised = "exactlyOnce"): Promise<void> => {
+      const found = await expectReturn(lab, "get(k)", reader.get("k"));
       if (found !== value) {
-        throw new LabError(`after ${after}, get(k) returned "${found}", expected "${value}"`, broken);
+        throw new LabError(`after ${after}, get(k) returned "${found}", expected "${value}"`, guarantee);
       }
     };
     await expect("a", 'put(k, "a")', "linearizable");
@@ -143,7 +151,7 @@ async function appendInDoubt(
   await lab.sleep(OUTAGE_MS);
   await meanwhile();
   link.script("deliver");
-  await returned(lab, "append(k)", append);
+  await expectReturn(lab, "append(k)", append);
   await expect("ab", `one append(k, "b") that was resent ${what}`);
 }
 
@@ -159,7 +167,7 @@ async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<v
   const writer = cluster.makeClerk();
   const value = "x".repeat(100);
   for (let bytes = 0; bytes < 4 * maxRaftState; bytes += value.length) {
-    await returned(lab, "put(filler)", writer.put("filler", value));
+    await expectReturn(lab, "put(filler)", writer.put("filler", value));
   }
 }
 
@@ -175,7 +183,7 @@ async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | 
     Promise.all(keys.map((key) => cluster.makeClerk(servers).append(key, "b")));
   // There are enough rivals for the indexes of resent requests too.
   const rivalKeys = Array.from({ length: 40 }, (_, i) => `rival-${order}-${i}`);
-  const fillIndexes = (): Promise<unknown> => returned(lab, "an append", appendEach(rivalKeys, majority));
+  const fillIndexes = (): Promise<unknown> => expectReturn(lab, "an append", appendEach(rivalKeys, majority));
   const keys = Array.from({ length: 5 }, (_, i) => `${order}-${i}`);
 
   if (order === "after") await fillIndexes();
@@ -184,10 +192,10 @@ async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | 
   cluster.connectAll();
   await lab.sleep(OUTAGE_MS);
   cluster.connectClerks();
-  await returned(lab, "an append", appends);
+  await expectReturn(lab, "an append", appends);
 
   for (const key of keys) {
-    const found = await returned(lab, `get(${key})`, clerk.get(key));
+    const found = await expectReturn(lab, `get(${key})`, clerk.get(key));
     if (found === "b") continue;
     const call = `append(${key}, "b") has returned, but get(${key}) returned "${found}"`;
     if (found !== "") throw new LabError(call, "exactlyOnce");
@@ -203,26 +211,26 @@ async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | 
 export async function plainCalls(lab: Lab): Promise<void> {
   const clerk = new KVCluster(lab, { servers: 3 }).makeClerk();
   const expect = async (key: string, expected: string, rule: string): Promise<void> => {
-    const value = await returned(lab, `get(${key})`, clerk.get(key));
+    const value = await expectReturn(lab, `get(${key})`, clerk.get(key));
     if (value !== expected) {
       throw new LabError(`get(${key}) returned ${JSON.stringify(value)}, expected "${expected}": ${rule}`);
     }
   };
   await expect("a", "", 'a missing key reads as ""');
-  await returned(lab, "put(a)", clerk.put("a", "1"));
+  await expectReturn(lab, "put(a)", clerk.put("a", "1"));
   await expect("a", "1", "put creates a missing key");
-  await returned(lab, "append(b)", clerk.append("b", "2"));
+  await expectReturn(lab, "append(b)", clerk.append("b", "2"));
   await expect("b", "2", 'append takes a missing key for ""');
-  await returned(lab, "append(a)", clerk.append("a", "3"));
+  await expectReturn(lab, "append(a)", clerk.append("a", "3"));
   await expect("a", "13", "append adds to the end of the value");
-  await returned(lab, "put(a)", clerk.put("a", "4"));
+  await expectReturn(lab, "put(a)", clerk.put("a", "4"));
   await expect("a", "4", "put replaces the value");
 }
 
 /** Adds the rules of 3A. The -1 in each is maxRaftState, and turns snapshots off. */
 export function sessionRules(suite: Suite): void {
   storeRule(suite, "two clerks are not taken for each other", -1, async ({ lab, cluster, expect }) => {
-    for (const text of ["b", "c"]) await returned(lab, "append(k)", cluster.makeClerk().append("k", text));
+    for (const text of ["b", "c"]) await expectReturn(lab, "append(k)", cluster.makeClerk().append("k", text));
     await expect("abc", 'two new clerks appended "b" and "c"');
   });
 
@@ -244,10 +252,11 @@ export function sessionRules(suite: Suite): void {
   );
 
   storeRule(suite, "a late copy of an earlier request has no effect", -1, async ({ lab, link, clerk, expect }) => {
+    // Record the next request, so that it can be delivered again.
     link.script("deliver");
-    await returned(lab, "put(k)", clerk.put("k", "b"));
+    await expectReturn(lab, "put(k)", clerk.put("k", "b"));
     const deliverCopies = link.copies();
-    await returned(lab, "put(k)", clerk.put("k", "c"));
+    await expectReturn(lab, "put(k)", clerk.put("k", "c"));
     deliverCopies();
     await lab.sleep(OUTAGE_MS);
     await expect("c", 'put(k, "b"), put(k, "c") and a late copy of the first');
@@ -268,13 +277,13 @@ export function sessionRules(suite: Suite): void {
     }
     // These commands take the indexes at which the old leader has put the appends and their repetitions.
     const writer = cluster.makeClerk(majority);
-    for (let i = 0; i < 40; i++) await returned(lab, "put(other)", writer.put("other", String(i)));
+    for (let i = 0; i < 40; i++) await expectReturn(lab, "put(other)", writer.put("other", String(i)));
     cluster.connectAll();
     await lab.sleep(OUTAGE_MS);
     cluster.connectClerks();
     for (const [key, append] of appends) {
-      await returned(lab, `append(${key})`, append);
-      const found = await returned(lab, `get(${key})`, clerk.get(key));
+      await expectReturn(lab, `append(${key})`, append);
+      const found = await expectReturn(lab, `get(${key})`, clerk.get(key));
       if (found === "b") continue;
       const call = `append(${key}, "b") first went to S${minority[0]}, a leader without a majority, and has returned`;
       throw new LabError(`${call}, but get(${key}) returned "${found}"`, "exactlyOnce");
@@ -299,8 +308,9 @@ export function snapshotRules(suite: Suite, maxRaftState: number): void {
 
   storeRule(suite, "a snapshot knows the appends that took effect", maxRaftState, async (store) => {
     const { lab, link, clerk, expect } = store;
+    // Record the next request, so that it can be delivered again.
     link.script("deliver");
-    await returned(lab, "append(k)", clerk.append("k", "b"));
+    await expectReturn(lab, "append(k)", clerk.append("k", "b"));
     await fillLog(store, maxRaftState);
     await restartAll(store);
     await expect("ab", 'append(k, "b"), a snapshot and a restart of all servers', "linearizable");

@@ -1,5 +1,5 @@
-// The SVG drawing of the cluster in the visualizer's animated view. A server's `standing` says whether it is a voter, a
-// learner or no member.
+// The SVG drawing of the cluster in the visualizer's animated view. The figures of servers, links and clients
+// are built once for each layout, and then updated for every frame.
 
 import { RoleCode } from "../../../../sim/internal.js";
 import { byId } from "../dom.js";
@@ -22,6 +22,7 @@ export type Target =
   | { readonly type: "message"; readonly message: Message };
 
 const CROWN = "M-20 0L-24 -20L-11 -10L0 -25L11 -10L24 -20L20 0Z";
+/** A follower is labelled by its standing in the member list. */
 const FOLLOWER_LABELS: Readonly<Record<Standing, string>> = {
   voter: "follower",
   learner: "learner",
@@ -49,6 +50,7 @@ interface LinkFigure {
 
 interface ClientFigure {
   readonly client: number;
+  /** The line that shows the client's call or its result. */
   readonly asks: SVGTextElement;
   readonly group: SVGGElement;
 }
@@ -82,26 +84,26 @@ export class Picture {
     if (shape !== this.#madeFor) {
       this.#madeFor = shape;
       this.#places = new Places(width, height, servers, shown, sharding !== undefined);
-      this.#make(take);
+      this.#makeFigures(take);
     }
     const states = take.loaded.states.at(event);
     const standings = states.map((_, server) => standingOf(states, server));
     for (const [i, figure] of this.#servers.entries()) {
       if (sharding === undefined) {
-        this.#server(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
+        this.#updateServer(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
       } else {
         showGroup(figure, i, states[i] as ServerState, take.loaded.run);
       }
     }
     for (const { group, link } of this.#links) {
-      this.#link(group, link, take, ms);
+      this.#updateLink(group, link, take, ms);
       group.style.display = link.some((server) => standings[server] === "outside") ? "none" : "";
     }
-    for (const figure of this.#clients) this.#client(figure, moment);
+    for (const figure of this.#clients) this.#updateClient(figure, moment);
     this.#dots.show(moment, this.#places);
   }
 
-  #make({ plan }: Recording): void {
+  #makeFigures({ plan }: Recording): void {
     const places = this.#places;
     set(this.#svg, { viewBox: `0 0 ${places.width} ${places.height}` });
     this.#svg.classList.toggle("sharded", plan.sharding !== undefined);
@@ -158,7 +160,13 @@ export class Picture {
     return { group, timer, body, crown, name, term, role, detail };
   }
 
-  #server(figure: ServerFigure, server: number, state: ServerState, standing: Standing, { ms, take }: Moment): void {
+  #updateServer(
+    figure: ServerFigure,
+    server: number,
+    state: ServerState,
+    standing: Standing,
+    { ms, take }: Moment,
+  ): void {
     const { isPaused, isUp, role, term } = state;
     const isSlow = take.watch.isSlow(server, ms);
     const kind = !isUp ? "down" : isPaused ? "asleep" : roleName(role);
@@ -174,10 +182,10 @@ export class Picture {
     const { isNarrow, radius } = this.#places;
     const text = termText(take.plan, term);
     // A ballot's full label would need too small a font, so it is abbreviated.
-    const time = isNarrow || text.length > "term 99".length ? termSign(take.plan, term) : text;
-    write(figure.term, time);
+    const termLabel = isNarrow || text.length > "term 99".length ? termSign(take.plan, term) : text;
+    write(figure.term, termLabel);
     // Shrink the label until it fits into the circle.
-    set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / time.length)) });
+    set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / termLabel.length)) });
     write(figure.role, label);
     const timeout =
       isUp && !isPaused && role !== RoleCode.leader && standing === "voter"
@@ -221,7 +229,7 @@ export class Picture {
     return { link, group };
   }
 
-  #link(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Recording, ms: number): void {
+  #updateLink(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Recording, ms: number): void {
     const there = watch.reaches(a, b, ms);
     const back = watch.reaches(b, a, ms);
     const kind = there && back ? "" : there ? "cut back" : back ? "cut there" : "cut both";
@@ -247,7 +255,7 @@ export class Picture {
     return { client, group, asks };
   }
 
-  #client({ asks, client, group }: ClientFigure, { ms, speed, take }: Moment): void {
+  #updateClient({ asks, client, group }: ClientFigure, { ms, speed, take }: Moment): void {
     const { run } = take.loaded;
     const stays = Math.max(ANSWER_MS * Math.min(1, speed * 4), 60);
     // In a record, client c has the number -1 - c.

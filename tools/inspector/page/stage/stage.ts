@@ -1,5 +1,7 @@
 // The visualizer's animated view (the "stage"). It connects the simulation (play-session.ts), the playback clock
 // (player.ts), the drawing (picture.ts) and the controls.
+//
+// The simulation's source is a lesson, a given plan, or an endless run whose recording grows while the user watches.
 
 import type { Action, Link, Plan } from "../../../sweep/index.js";
 import { button, byId, el, fill } from "../dom.js";
@@ -31,17 +33,17 @@ export class Stage {
   readonly #root = byId("stage");
   readonly #lessons: Lessons;
   readonly #player = new Player();
-  readonly #show: PlaySession;
+  readonly #session: PlaySession;
   readonly #picture: Picture;
   readonly #panel = new Panel();
   readonly #menu: Menu;
   readonly #scrubber = byId("stage-scrubber") as HTMLInputElement;
   readonly #narration = byId("narration");
   readonly #help = byId("stage-help") as HTMLDialogElement;
-  readonly #list = byId("stage-lessons") as HTMLDialogElement;
+  readonly #lessonList = byId("stage-lessons") as HTMLDialogElement;
   #guide: Guide | null = null;
   /** Whether the next frame must redraw, even while playback is paused. */
-  #isDue = true;
+  #needsRedraw = true;
   /** The real time at which the narration last changed. */
   #spokenAt = 0;
   #address = "";
@@ -50,9 +52,9 @@ export class Stage {
   /** `toTimeline` is called to show the same moment in the timeline view. */
   constructor(lessons: Lessons, toTimeline: (take: Recording, event: number) => void) {
     this.#lessons = lessons;
-    this.#show = new PlaySession(FIRST_SOURCE, () => {
+    this.#session = new PlaySession(FIRST_SOURCE, () => {
       this.#player.forgetEvent();
-      this.#isDue = true;
+      this.#needsRedraw = true;
     });
     this.#menu = new Menu((actions, message) => void this.#act(actions, message));
     this.#picture = new Picture((target, at) => {
@@ -63,7 +65,7 @@ export class Stage {
     });
     listenToAsks(
       (ask) => void this.#act([ask], null),
-      () => this.#show.take?.plan.clients.length ?? 0,
+      () => this.#session.take?.plan.clients.length ?? 0,
     );
     this.#player.nextStop = () => this.#guide?.nextStop ?? null;
     this.#player.onStop = () => this.#guide?.arrive();
@@ -93,26 +95,26 @@ export class Stage {
   async open({ interventions, ms, source }: Scene): Promise<void> {
     this.#leaveLesson();
     this.#player.isPlaying = false;
-    await this.#show.open(source, interventions, ms ?? 0);
-    const take = this.#show.take as Recording;
+    await this.#session.open(source, interventions, ms ?? 0);
+    const take = this.#session.take as Recording;
     const first = take.story.find(({ text }) => text.includes("asks for votes"))?.ms ?? 0;
     this.#player.goTo(ms ?? (source.type === "endless" ? first - BEFORE_MS : 0));
     if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, take);
     this.#showSource(source);
     // Stay paused if the link names a moment, or if the lesson begins with a stop.
     if (ms === null && this.#guide?.isThere !== true) this.#play();
-    this.#changed();
+    this.#refresh();
   }
 
   /** Shows an event of a run. If that is not the current recording, the run's plan is simulated first. */
   async showEvent(loaded: Loaded, plan: Plan, event: number): Promise<void> {
     const ms = loaded.run.timeAt(event);
-    if (loaded !== this.#show.take?.loaded) {
+    if (loaded !== this.#session.take?.loaded) {
       const { interventions } = plan;
       return this.open({ source: { type: "plan", plan }, interventions, ms });
     }
     this.#player.goTo(ms, event);
-    this.#moved();
+    this.#afterJump();
   }
 
   #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], take: Recording): void {
@@ -127,17 +129,17 @@ export class Stage {
   #leaveLesson(): void {
     this.#guide?.leave();
     this.#guide = null;
-    this.#isDue = true;
+    this.#needsRedraw = true;
   }
 
   #openScenario(change: Partial<Endless>): void {
-    const { source } = this.#show;
+    const { source } = this.#session;
     const scenario = source.type === "endless" ? source : FIRST_SOURCE;
     void this.open({ source: { ...scenario, ...change }, interventions: [], ms: null });
   }
 
   #showSource(source: Source): void {
-    const { engine = "raft", members, servers } = (this.#show.take as Recording).plan;
+    const { engine = "raft", members, servers } = (this.#session.take as Recording).plan;
     (byId("stage-engine") as HTMLSelectElement).value = engine;
     const size = byId("stage-size") as HTMLSelectElement;
     const shown = members === undefined ? String(servers) : `${members.first} of ${servers}`;
@@ -148,14 +150,18 @@ export class Stage {
 
   // ---- what people do -----------------------------------------------------------------------------------------------
 
+  /**
+   * Reruns the simulation with the user's actions at the current moment. For a `message` in flight there is only one
+   * action, which drops, delays or duplicates it.
+   */
   async #act(actions: readonly Action[], message: Message | null): Promise<void> {
     const moment = this.#moment();
     if (moment === null || actions.length === 0) return;
     try {
       if (message === null) {
-        await this.#show.act(moment.event, actions);
+        await this.#session.act(moment.event, actions);
       } else {
-        await this.#show.divert(moment.event, message.sent, actions[0] as Action);
+        await this.#session.divert(moment.event, message.sent, actions[0] as Action);
       }
       // The lesson's captions no longer match the changed run.
       this.#leaveLesson();
@@ -186,7 +192,7 @@ export class Stage {
     const step = (direction: 1 | -1) => (): void => this.#step(direction);
     const speed = (by: number) => (): void => {
       this.#player.changeSpeed(by);
-      this.#isDue = true;
+      this.#needsRedraw = true;
     };
     listenToKeys(this.#root, byId("stage-keys"), [
       [
@@ -212,21 +218,22 @@ export class Stage {
     engine.addEventListener("change", () => this.#openScenario({ engine: engine.value as Endless["engine"] }));
     const size = byId("stage-size") as HTMLSelectElement;
     size.addEventListener("change", () => {
+      // The value is "SERVERS" or "MEMBERS of SERVERS".
       const [servers = 0, members] = size.value.split(" of ").map(Number).reverse();
       this.#openScenario({ servers, members });
     });
     this.#scrubber.addEventListener("input", () => this.#goTo(Number(this.#scrubber.value)));
-    new ResizeObserver(() => (this.#isDue = true)).observe(this.#root);
+    new ResizeObserver(() => (this.#needsRedraw = true)).observe(this.#root);
   }
 
   #nextSeed(): number {
-    const { source } = this.#show;
+    const { source } = this.#session;
     return source.type === "endless" ? source.seed + 1 : FIRST_SOURCE.seed;
   }
 
   async #undo(): Promise<void> {
-    if (this.#show.canUndo) {
-      await this.#show.undo();
+    if (this.#session.canUndo) {
+      await this.#session.undo();
     } else {
       say("You have done nothing yet.");
     }
@@ -265,7 +272,7 @@ export class Stage {
   #openLessons(): void {
     const lessons = Object.entries(this.#lessons);
     const open = (name: string) => (): void => {
-      this.#list.close();
+      this.#lessonList.close();
       const lesson = this.#lessons[name];
       if (lesson) void this.open({ source: { type: "lesson", name, lesson }, interventions: [], ms: null });
     };
@@ -273,75 +280,76 @@ export class Stage {
       el("li", {}, el("button", { click: open(name) }, el("b", {}, title), el("span", {}, summary))),
     );
     fill(
-      this.#list,
+      this.#lessonList,
       el("h2", {}, "Lessons"),
       items.length === 0 ? el("p", {}, "This page was made without lessons.") : el("ol", {}, ...items),
-      button("Close", () => this.#list.close()),
+      button("Close", () => this.#lessonList.close()),
     );
     this.#pause();
-    this.#list.showModal();
+    this.#lessonList.showModal();
   }
 
   // ---- time ---------------------------------------------------------------------------------------------------------
 
   #play(): void {
     this.#player.isPlaying = true;
-    this.#isDue = true;
+    this.#needsRedraw = true;
   }
 
   #pause(): void {
     this.#player.isPlaying = false;
-    this.#changed();
+    this.#refresh();
   }
 
   #step(direction: 1 | -1): void {
-    const { take } = this.#show;
+    const { take } = this.#session;
     if (take === null) return;
     if (!this.#player.step(take, direction)) say(direction > 0 ? "Nothing more happens." : "This is the start.");
-    this.#moved();
+    this.#afterJump();
   }
 
   #goTo(ms: number): void {
     this.#player.goTo(ms);
-    this.#moved();
+    this.#afterJump();
   }
 
-  /** Called after the user has jumped to another moment. */
-  #moved(): void {
+  /** Pauses at the moment to which the user has jumped, and brings the lesson and the narration there. */
+  #afterJump(): void {
     this.#pause();
     this.#guide?.follow(this.#player.ms);
     this.#spokenAt = 0;
   }
 
-  #changed(): void {
-    this.#isDue = true;
+  /** Schedules a redraw and an update of the URL. */
+  #refresh(): void {
+    this.#needsRedraw = true;
     clearTimeout(this.#addressTimer);
     this.#addressTimer = window.setTimeout(() => this.#writeAddress(), ADDRESS_MS);
   }
 
   #writeAddress(): void {
     if (this.#root.hidden || this.#player.isPlaying) return;
-    const { interventions, source } = this.#show;
+    const { interventions, source } = this.#session;
     this.#address = addressOf({ source, interventions, ms: this.#player.ms });
     if (this.#address !== "") history.replaceState(null, "", this.#address);
   }
 
   #moment(): Moment | null {
-    const { take } = this.#show;
+    const { take } = this.#session;
     const { ms, speed } = this.#player;
     return take && { take, ms, speed, event: this.#player.eventIn(take) };
   }
 
   readonly #frame = (nowMs: number): void => {
     requestAnimationFrame(this.#frame);
-    const { take } = this.#show;
+    const { take } = this.#session;
     if (take === null || this.#root.hidden) return;
     const { isPlaying } = this.#player;
     this.#player.frame(take, nowMs);
-    if (!isPlaying && !this.#isDue) return;
-    this.#isDue = false;
-    if (isPlaying && !this.#player.isPlaying) this.#changed();
-    void this.#show.keepGoing(this.#player.ms, this.#player.speed);
+    if (!isPlaying && !this.#needsRedraw) return;
+    this.#needsRedraw = false;
+    if (isPlaying && !this.#player.isPlaying) this.#refresh();
+    void this.#session.keepGoing(this.#player.ms, this.#player.speed);
     this.#draw(this.#moment() as Moment, nowMs);
   };
 
@@ -350,7 +358,7 @@ export class Stage {
     const { isPlaying } = this.#player;
     this.#picture.show(moment, this.#guide !== null);
     this.#panel.show(moment);
-    this.#tell(moment, nowMs);
+    this.#narrate(moment, nowMs);
     this.#scrubber.max = String(Math.ceil(take.plan.chaosMs));
     this.#scrubber.value = String(ms);
     this.#scrubber.setAttribute("aria-valuetext", `${(ms / 1000).toFixed(2)} seconds`);
@@ -370,7 +378,7 @@ export class Stage {
    * Shows the narration for a moment. At high speeds only elections and faults are narrated, so that the text stays
    * readable.
    */
-  #tell({ event, speed, take }: Moment, nowMs: number): void {
+  #narrate({ event, speed, take }: Moment, nowMs: number): void {
     const isFast = this.#player.isPlaying && speed >= 0.25;
     const told = take.story.findLast((each) => each.event <= event && (!isFast || each.isBig));
     const text = told?.text ?? "";

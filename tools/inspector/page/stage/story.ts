@@ -1,4 +1,5 @@
-// The narration of the visualizer's animated view: sentences such as "S0 wins term 2 with 2 of 3 votes."
+// The narration of the visualizer's animated view: sentences such as "S0 wins term 2 with 2 of 3 votes." It reads
+// the run's events in order, and keeps track of each server's state in order to say what has changed.
 
 import { EventKind, RoleCode, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
@@ -16,7 +17,7 @@ export interface StoryEvent {
   readonly isBig: boolean;
 }
 
-const SMALL: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return]);
+const OPERATION_EVENTS: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return]);
 
 /** A server's state as of the last event that the narrator has processed. */
 interface Known {
@@ -29,6 +30,7 @@ interface Known {
   learners: readonly number[];
 }
 
+/** Names a client. The last one sends the viewer's own requests, and the mover moves the shard in a sharded lesson. */
 export function clientName(plan: StagePlan, client: number): string {
   if (client === plan.sharding?.mover) return "mover";
   return client === plan.clients.length - 1 ? "you" : `client ${client}`;
@@ -63,7 +65,7 @@ class Narrator {
     for (let event = 0; event < run.length; event++) {
       const text = this.#sentence(event);
       if (text === null) continue;
-      const isBig = !SMALL.has(run.kind[event] as number) && !/^Entry|votes for/.test(text);
+      const isBig = !OPERATION_EVENTS.has(run.kind[event] as number) && !/^Entry|votes for/.test(text);
       const storyEvent = { event, ms: run.timeAt(event), text, isBig };
       // Merge equal sentences at the same time, as when all servers start together.
       const last = this.#story.at(-1);
@@ -106,7 +108,7 @@ class Narrator {
       case EventKind.note: {
         const text = run.text(data as number);
         if (text.startsWith("operator: ")) return `The operator asks to ${text.slice("operator: ".length)}.`;
-        return text.startsWith("by hand") ? this.#byHand() : null;
+        return text.startsWith("by hand") ? this.#intervention() : null;
       }
       case EventKind.violation:
         return `A rule is broken: ${(data as number[]).map((id) => run.text(id)).join(", ")}.`;
@@ -115,6 +117,7 @@ class Narrator {
     }
   }
 
+  /** Narrates a fault from its recorded text, such as "partition S0 S1 | S2". */
   #fault(text: string, begins: boolean): string | null {
     const sides = /^partition (?<sides>.*)/.exec(text)?.groups?.sides?.replaceAll(" | ", " and ");
     // A crash and its restart are narrated by their own events.
@@ -126,7 +129,7 @@ class Narrator {
   }
 
   /** Describes the next intervention. The record's notes are in the same order as the interventions. */
-  #byHand(): string | null {
+  #intervention(): string | null {
     const action = this.#actions.shift();
     switch (action?.type) {
       case "cut":
@@ -134,6 +137,7 @@ class Narrator {
         const { links, type } = action;
         const [from, to] = links[0] ?? [0, 0];
         const isCut = type === "cut";
+        // Links are directed, so two of them are the connection between a pair of servers.
         if (links.length === 1) return `S${from} ${isCut ? "can no longer" : "can again"} reach S${to}.`;
         if (links.length === 2) return `The link between S${from} and S${to} ${isCut ? "breaks" : "works again"}.`;
         return isCut ? `S${from} is cut off from all others.` : "The links work again.";
@@ -172,7 +176,7 @@ class Narrator {
     if (step.g !== undefined) known.votes = step.g.length;
     if (step.r !== undefined) known.role = step.r;
     const inTerm = termText(this.#plan, known.term);
-    const cut = this.#log(known, number, step);
+    const cut = this.#trackLog(known, number, step);
     if (known.role !== was) {
       const { length } = known.voters;
       if (known.role === RoleCode.leader) return `S${number} wins ${inTerm} with ${known.votes} of ${length} votes.`;
@@ -189,7 +193,7 @@ class Narrator {
   }
 
   /** Tracks the end of a server's log. Returns a sentence if the step overwrites entries, and otherwise null. */
-  #log(known: Known, number: number, { e = [], f, s }: StepData): string | null {
+  #trackLog(known: Known, number: number, { e = [], f, s }: StepData): string | null {
     if (s !== undefined) known.lastIndex = Math.max(known.lastIndex, s);
     if (f === undefined) return null;
     const { lastIndex } = known;
@@ -237,7 +241,7 @@ function membersSentence(
   return added.length === 0 ? null : `S${number} adds ${added.join(" and ")} without a vote, to catch up first.`;
 }
 
-/** Describes a fault other than a crash or a partition. */
+/** Describes a fault other than a crash or a partition, such as "cut S0→S1 S1→S0". */
 function plainFault(text: string, begins: boolean): string | null {
   const [, cut] = /^cut (.*)/.exec(text) ?? [];
   if (cut !== undefined) {
