@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { ReplicaStatus, Role } from "../../consensus/index.js";
 import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
-import { type ActiveFault, EventLog } from "../../tools/demo/event-log.js";
+import { type InjectedFault, EventLog } from "../../tools/demo/event-log.js";
 import { DEFAULT_FAULTS, type DemoOptions, parseOptions, UsageExit } from "../../tools/demo/options.js";
 import { planOf } from "../../tools/demo/plan.js";
 import { runDemo } from "../../tools/demo/run.js";
@@ -48,7 +48,7 @@ function eventLogOf(parts: Partial<EventLog>, waiting = 0): EventLog {
 function frameOf(servers: readonly ServerView[], rest: Partial<Frame> = {}): Frame {
   const texts = ["S0 leads term 12", "partition S0 | S1 S2", "x".repeat(200)];
   const parts = {
-    activeFaults: [activeFault("partition S0 | S1 S2", 10_000), activeFault("loss of 10%", 12_000)],
+    faults: [injectedFault("partition S0 | S1 S2", 10_000), injectedFault("loss of 10%", 12_000)],
     buckets: Array.from({ length: 24 }, (_, i) => i * 10),
     answered: 1234,
     timedOut: 5,
@@ -59,7 +59,7 @@ function frameOf(servers: readonly ServerView[], rest: Partial<Frame> = {}): Fra
   return { ...setting, servers, eventLog: eventLogOf(parts, 50), ...rest };
 }
 
-function activeFault(text: string, fromMs: number): ActiveFault {
+function injectedFault(text: string, fromMs: number): InjectedFault {
   return { kind: "partition", text, fromMs, untilMs: null, recoverableMs: fromMs, recoveryMs: null };
 }
 
@@ -332,8 +332,8 @@ describe("demo: the verdict", () => {
 
   test("counts faults together if their events read alike", () => {
     const kinds = ["delay", "crashLeader", "late", "hook", "delay", "pauseLeader"] as const;
-    const activeFaults = kinds.map((kind) => ({ ...activeFault("", 0), kind }));
-    const { lines } = summarize(ending, eventLogOf({ activeFaults }), []);
+    const faults = kinds.map((kind) => ({ ...injectedFault("", 0), kind }));
+    const { lines } = summarize(ending, eventLogOf({ faults }), []);
     expect(lines).toContain("faults            6: messages late ×3, crash ×2, pause");
   });
 
@@ -377,7 +377,7 @@ describe("demo: recovery", () => {
     const fault = { kind: "cut", atMs: 0, forMs: 0, links: [[0, 1]] } as const;
     const event = { number: 1, servers: [], type: "faultBegan", seq: 1, fault } as const;
     eventLog.faultBegan({ ...event, atMs: 100 });
-    const [small] = eventLog.activeFaults;
+    const [small] = eventLog.faults;
     // Begun before the fault: its answer proves nothing.
     answered(1, 90, 150);
     expect(small!.recoveryMs).toBeNull();
@@ -389,7 +389,7 @@ describe("demo: recovery", () => {
     isWhole = true;
     eventLog.faultEnded({ ...event, type: "faultEnded", atMs: 3000 });
     answered(4, 1600, 3200);
-    const large = eventLog.activeFaults[1]!;
+    const large = eventLog.faults[1]!;
     expect(large.recoveryMs).toBeNull();
     answered(5, 3100, 3700);
     expect(large).toMatchObject({ recoverableMs: 3000, recoveryMs: 700 });

@@ -18,7 +18,7 @@ import {
   runStagePlan,
 } from "../../tools/inspector/index.js";
 import type { Lesson } from "../../tools/inspector/index.js";
-import { momentsOf } from "../../tools/inspector/lesson.js";
+import { requireStops } from "../../tools/inspector/lesson.js";
 import { SCRIPT_EVENTS } from "../../tools/inspector/script-events.js";
 import { MOMENTS } from "../../tools/inspector/moments.js";
 import { Run } from "../../tools/inspector/page/run.js";
@@ -29,7 +29,7 @@ async function checkCaptions(name: string, plan: ReturnType<typeof planOfLesson>
   const { record, outcome } = await recordPlan(plan);
   expect(outcome.violation).toBeNull();
   const run = new Run(record);
-  for (const [step, event] of momentsOf(readLesson(name), run).entries()) {
+  for (const [step, event] of requireStops(readLesson(name), run).entries()) {
     CAPTIONS[name]![step]!(new Picture(run, event));
   }
 }

@@ -38,7 +38,7 @@ export interface Election {
 }
 
 /** A fault that was injected, with the time that the cluster took to recover from it. */
-export interface ActiveFault {
+export interface InjectedFault {
   readonly kind: FaultKind;
   /** The fault's description, such as "partition S0 S3 | S1 S2 S4". */
   readonly text: string;
@@ -54,8 +54,8 @@ export interface ActiveFault {
   recoveryMs: number | null;
 }
 
-/** The key in the store to which the user writes by pressing "w". Despite its name, it is not about faults. */
-export const MANUAL_FAULT_KEY = "you";
+/** The key in the store to which the user writes by pressing "w". */
+export const USER_KEY = "you";
 
 /** The time that one column of the throughput graph covers. */
 export const BUCKET_MS = 500;
@@ -67,7 +67,8 @@ const TIMER_SLACK_MS = 1;
 export class EventLog implements ClusterObserver {
   readonly events: DemoEvent[] = [];
   readonly elections: Election[] = [];
-  readonly activeFaults: ActiveFault[] = [];
+  /** All faults so far, including those that have ended. */
+  readonly faults: InjectedFault[] = [];
   /** The number of successful operations. */
   answered = 0;
   /** The number of operations that succeeded in each interval of `BUCKET_MS`. */
@@ -83,10 +84,10 @@ export class EventLog implements ClusterObserver {
   /** The ids of the user's own operations that are in flight. */
   readonly #ownOperations = new Set<number>();
   /** The user's own faults that have not ended: crashes by server, and partitions. */
-  readonly #ownCrashes = new Map<number, ActiveFault>();
-  readonly #ownPartitions: ActiveFault[] = [];
+  readonly #ownCrashes = new Map<number, InjectedFault>();
+  readonly #ownPartitions: InjectedFault[] = [];
   /** The faults that have not ended, by their number in the plan. */
-  readonly #open = new Map<number, ActiveFault>();
+  readonly #open = new Map<number, InjectedFault>();
   /**
    * For each open fault that targets one server, by its number: how often that server has stopped because of its disk.
    */
@@ -141,8 +142,10 @@ export class EventLog implements ClusterObserver {
   // ---- servers ------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
-    // `boot` counts the server's starts.
-    if (boot > 1 && !this.#diskStopsOf(server)?.times) this.#add(atMs, "healed", `S${server} is back`);
+    // `boot` counts the server's starts. Restarts after disk errors are summed up when that fault ends.
+    const hasStoppedOnDisk = (this.#diskStopsOf(server)?.times ?? 0) > 0;
+    if (boot > 1 && !hasStoppedOnDisk) this.#add(atMs, "healed", `S${server} is back`);
+
     const crash = this.#ownCrashes.get(server);
     if (crash !== undefined) crash.untilMs = atMs;
     this.#ownCrashes.delete(server);
@@ -164,8 +167,11 @@ export class EventLog implements ClusterObserver {
 
   failed({ atMs, server }: ClusterEventOf<"failed">): void {
     // A server may stop after every restart while its disk is faulty. The end of the fault tells how often it did.
-    const stops = this.#diskStopsOf(server) ?? { times: 0 };
-    if (stops.times++ > 0) return;
+    const stops = this.#diskStopsOf(server);
+    if (stops !== undefined) {
+      stops.times++;
+      if (stops.times > 1) return;
+    }
     this.#add(atMs, "fault", `S${server} stops on a disk error, and is restarted until its disk works`);
   }
 
@@ -200,24 +206,23 @@ export class EventLog implements ClusterObserver {
   }
 
   faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
-    const activeFault = this.#open.get(number) as ActiveFault;
+    const injected = this.#open.get(number) as InjectedFault;
     this.#open.delete(number);
-    activeFault.untilMs = atMs;
+    injected.untilMs = atMs;
     const stops = this.#diskStops.get(number);
     this.#diskStops.delete(number);
     const stopCount = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
     // A "hook" fault is a crash at a chosen point in the code. The restart after a crash has its own event, and an
     // operator's command takes no time, so neither needs an event for its end.
-    if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs) {
-      this.#add(atMs, "healed", `over: ${activeFault.text}${stopCount}`);
+    if (!/crash|hook/.test(fault.kind) && injected.fromMs < atMs) {
+      this.#add(atMs, "healed", `over: ${injected.text}${stopCount}`);
     }
     this.#startRecoveryClocks(atMs);
   }
 
   intervened({ atMs, intervention: { action } }: ClusterEventOf<"intervened">): void {
     if (this.isScripted) return;
-    const kind = action.type === "crash" || action.type === "cut" ? "fault" : "healed";
-    this.#add(atMs, action.type === "operation" ? "note" : kind, `you: ${describeAction(action)}`);
+    this.#add(atMs, kindOfAction(action), `you: ${describeAction(action)}`);
     if (action.type === "crash" && !this.#ownCrashes.has(action.server)) {
       this.#ownCrashes.set(action.server, this.#beginFault(atMs, "crash", `your crash of S${action.server}`));
     } else if (action.type === "cut") {
@@ -237,9 +242,9 @@ export class EventLog implements ClusterObserver {
     for (const fault of this.#unrecovered()) fault.recoverableMs = Math.min(fault.recoverableMs, atMs);
   }
 
-  #beginFault(atMs: number, kind: FaultKind, text: string): ActiveFault {
+  #beginFault(atMs: number, kind: FaultKind, text: string): InjectedFault {
     const fault = { kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
-    this.activeFaults.push(fault);
+    this.faults.push(fault);
     this.#suspendRecoveryClocks();
     return fault;
   }
@@ -257,16 +262,18 @@ export class EventLog implements ClusterObserver {
   /** If a majority is back, measures the recovery from now on for the faults that were waiting for one. */
   #startRecoveryClocks(atMs: number): void {
     const stalled = this.#unrecovered().filter(({ recoverableMs }) => recoverableMs === Infinity);
-    if (stalled.length > 0 && this.#hasMajority()) for (const activeFault of stalled) activeFault.recoverableMs = atMs;
+    if (stalled.length === 0 || !this.#hasMajority()) return;
+    for (const fault of stalled) fault.recoverableMs = atMs;
   }
 
   /** If there is no majority, measures no recovery until one is back. */
   #suspendRecoveryClocks(): void {
-    if (!this.#hasMajority()) for (const each of this.#unrecovered()) each.recoverableMs = Infinity;
+    if (this.#hasMajority()) return;
+    for (const fault of this.#unrecovered()) fault.recoverableMs = Infinity;
   }
 
-  #unrecovered(): ActiveFault[] {
-    return this.activeFaults.filter(({ recoveryMs }) => recoveryMs === null);
+  #unrecovered(): InjectedFault[] {
+    return this.faults.filter(({ recoveryMs }) => recoveryMs === null);
   }
 
   /** Whether some server could lead: it is running, and has links in both directions to a running majority. */
@@ -282,7 +289,7 @@ export class EventLog implements ClusterObserver {
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     // A timeout of 0 means none.
     this.#begun.set(id, { begunMs: atMs, deadlineMs: atMs + (operation?.timeoutMs || Infinity) });
-    if (!this.isScripted && operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") {
+    if (!this.isScripted && operation?.key === USER_KEY && operation.kind !== "read") {
       this.#ownOperations.add(id);
     }
   }
@@ -290,9 +297,11 @@ export class EventLog implements ClusterObserver {
   returned({ atMs, id, end }: ClusterEventOf<"returned">): void {
     const { begunMs, deadlineMs } = this.#begun.get(id)!;
     this.#begun.delete(id);
-    if (this.#ownOperations.delete(id)) {
+    const isOwn = this.#ownOperations.delete(id);
+    if (isOwn) {
       this.#add(atMs, "note", `your ${end.f} is answered after ${Math.ceil(atMs - begunMs)} ms`);
     }
+
     if (end.type !== "ok") {
       if (atMs >= deadlineMs - TIMER_SLACK_MS) {
         this.timedOut++;
@@ -301,12 +310,14 @@ export class EventLog implements ClusterObserver {
       }
       return;
     }
+
     this.answered++;
     const bucket = Math.floor(atMs / BUCKET_MS);
     while (this.buckets.length <= bucket) this.buckets.push(0);
     this.buckets[bucket]!++;
-    for (const activeFault of this.#unrecovered()) {
-      if (begunMs >= activeFault.recoverableMs) activeFault.recoveryMs = atMs - activeFault.recoverableMs;
+
+    for (const injected of this.#unrecovered()) {
+      if (begunMs >= injected.recoverableMs) injected.recoveryMs = atMs - injected.recoverableMs;
     }
   }
 
@@ -315,6 +326,11 @@ export class EventLog implements ClusterObserver {
     this.clerk?.announce();
     this.events.push({ atMs, kind, text });
   }
+}
+
+function kindOfAction({ type }: ClusterEventOf<"intervened">["intervention"]["action"]): DemoEvent["kind"] {
+  if (type === "operation") return "note";
+  return type === "crash" || type === "cut" ? "fault" : "healed";
 }
 
 /** Describes a partition with the clients on each side. */

@@ -2,7 +2,7 @@
 
 import { leaderOf } from "../inspector/index.js";
 import type { ServerView, ClusterAction } from "../sweep/index.js";
-import { MANUAL_FAULT_KEY } from "./event-log.js";
+import { USER_KEY } from "./event-log.js";
 
 /** The actions that the user can take on the cluster, by key. */
 export const KEY_ACTIONS = {
@@ -45,7 +45,7 @@ export class KeyControls {
   #actionsOf(key: KeyAction, servers: readonly ServerView[]): ClusterAction[] {
     const all = [...servers.keys()];
     if (key === "w") {
-      return [{ type: "operation", client: 0, kind: "put", key: MANUAL_FAULT_KEY, value: `write ${++this.#writes}` }];
+      return [{ type: "operation", client: 0, kind: "put", key: USER_KEY, value: `write ${++this.#writes}` }];
     }
     if (key === "h") {
       // A crashed server has no log in its view.

@@ -4,7 +4,7 @@
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
 import { leaderOf } from "../inspector/index.js";
 import { describeViolation, INVARIANTS, type FaultKind, type Outcome } from "../sweep/index.js";
-import { type EventLog, type ActiveFault } from "./event-log.js";
+import { type EventLog, type InjectedFault } from "./event-log.js";
 import { count, seconds } from "./text.js";
 
 export interface Summary {
@@ -26,9 +26,9 @@ export function summarize(outcome: Outcome, eventLog: EventLog, history: readonl
     row("operations", describeOperations(eventLog)),
     ...describeClerk(eventLog),
     row("elections", describeElections(eventLog)),
-    row("faults", describeFaults(eventLog.activeFaults)),
+    row("faults", describeFaults(eventLog.faults)),
     // Only a steady load shows when the cluster has recovered.
-    ...(eventLog.isScripted ? [] : [row("slowest recovery", describeRecovery(eventLog.activeFaults))]),
+    ...(eventLog.isScripted ? [] : [row("slowest recovery", describeRecovery(eventLog.faults))]),
     ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(eventLog))] : []),
     // A linearizability violation needs no row, because the checker's verdict below explains it.
     ...(violation === null || violation.rule === INVARIANTS.linearizable
@@ -97,7 +97,7 @@ const FAULT_NAMES: Readonly<Record<FaultKind, string>> = {
 };
 
 /** Counts the faults by name, in the order of their first events: "3: partition, crash ×2". */
-function describeFaults(faults: readonly ActiveFault[]): string {
+function describeFaults(faults: readonly InjectedFault[]): string {
   const counts = new Map<string, number>();
   for (const { kind } of faults) counts.set(FAULT_NAMES[kind], (counts.get(FAULT_NAMES[kind]) ?? 0) + 1);
   const names = [...counts].map(([name, n]) => (n > 1 ? `${name} ×${n}` : name));
@@ -111,8 +111,8 @@ function describeAgreement({ servers }: EventLog): string {
   return `${count(leader?.members.length ?? servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
 }
 
-function describeRecovery(faults: readonly ActiveFault[]): string {
-  let slowest: ActiveFault | undefined;
+function describeRecovery(faults: readonly InjectedFault[]): string {
+  let slowest: InjectedFault | undefined;
   for (const fault of faults) {
     if (fault.recoveryMs !== null && fault.recoveryMs > (slowest?.recoveryMs ?? -1)) slowest = fault;
   }

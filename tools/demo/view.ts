@@ -179,7 +179,7 @@ function logBar(log: NonNullable<ServerView["log"]>, last: number, width: number
 
 /** Returns a line for each active fault, and at least two lines, so that the layout below is stable. */
 function faults({ eventLog, nowMs }: Frame): Piece[][] {
-  const open = eventLog.activeFaults.filter(({ untilMs }) => untilMs === null);
+  const open = eventLog.faults.filter(({ untilMs }) => untilMs === null);
   const lines: Piece[][] = open.map(({ text, fromMs }, i) => [
     i === 0 ? "faults  " : "        ",
     [text, "red"],

@@ -7,7 +7,7 @@ import { parse, printParseErrorCode, type ParseError } from "jsonc-parser";
 
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 import { EventKind, type RunRecord } from "../../sim/internal.js";
-import { checkLesson, findMoments, planOfLesson, type Lesson, type Moments } from "./lesson.js";
+import { checkLesson, findStops, planOfLesson, type Lesson, type Stops } from "./lesson.js";
 import { Run } from "./page/run.js";
 import { eventText } from "./page/format.js";
 import { recordPlan } from "./recording.js";
@@ -88,10 +88,10 @@ export async function rehearse(lesson: Lesson): Promise<Rehearsal> {
   return { record, run, moments: moments.events };
 }
 
-async function runLesson(lesson: Lesson): Promise<{ record: RunRecord; run: Run; moments: Moments }> {
+async function runLesson(lesson: Lesson): Promise<{ record: RunRecord; run: Run; moments: Stops }> {
   const { record } = await recordPlan(planOfLesson(lesson), { title: lesson.title });
   const run = new Run(record);
-  return { record, run, moments: findMoments(lesson, run) };
+  return { record, run, moments: findStops(lesson, run) };
 }
 
 function brokenRule(text: string): Error {

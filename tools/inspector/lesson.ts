@@ -169,6 +169,7 @@ export function planOfScenario(
 ): StagePlan {
   const { engine = "raft", far = {}, happens, servers, members = servers, sharded = false } = scenario;
   integer(1, servers)(members, "members");
+
   const cast = castOf(scenario, genre);
   const script = new Script(cast);
   const skipped = new Script(cast);
@@ -177,16 +178,21 @@ export function planOfScenario(
     const field = placeOf(i);
     if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
     lastMs = atMs;
-    const problem = readSentence(SCRIPT_EVENTS, what, field, cast)(isSkipped(i) ? skipped : script, atMs);
+
+    const addEvent = readSentence(SCRIPT_EVENTS, what, field, cast);
+    const problem = addEvent(isSkipped(i) ? skipped : script, atMs);
     if (problem !== undefined && !isSkipped(i)) {
       throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
     }
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
   checkSharding(scenario, script);
+
   // The length of the plan's phase with faults and operations.
   const chaosMs = lastMs + CALM_MS;
   script.finish(chaosMs);
+  // Skipped changes count too, so that the beginning of a script runs on the same kind of cluster as the whole.
+  const hasMemberChanges = members < servers || script.changes.length + skipped.changes.length > 0;
   return checkStagePlan({
     seed: 1,
     ...(engine !== "raft" && { engine }),
@@ -202,10 +208,8 @@ export function planOfScenario(
     clients: script.clients(cast.clients + (sharded ? 2 : 0)),
     ...(sharded && { sharding: { mover: cast.clients, moves: script.moves } }),
     faults: script.faults,
-    ...((members < servers || script.changes.length + skipped.changes.length > 0) && {
-      members: { first: members, changes: script.changes },
-      upgrades: [],
-    }),
+    // Changes of members need a newer cluster version. With an empty list of upgrades, all servers start at the newest.
+    ...(hasMemberChanges && { members: { first: members, changes: script.changes }, upgrades: [] }),
     electionTimeouts: script.electionTimeouts,
     chaosMs,
     // After the script, all servers are healed and must make progress.
@@ -258,7 +262,7 @@ function parseConditions(lesson: Lesson): Clause[][] {
 }
 
 /** The stops that a run of a lesson reaches. */
-export interface Moments {
+export interface Stops {
   /** The event at which each step stops. The list ends before the first step whose condition never holds. */
   readonly events: readonly number[];
   /** The error for the step that was not reached, or null if all were. */
@@ -268,7 +272,7 @@ export interface Moments {
 /**
  * Finds the event at which each step stops: the first one after the previous stop at which the step's condition holds.
  */
-export function findMoments(lesson: Lesson, run: Run): Moments {
+export function findStops(lesson: Lesson, run: Run): Stops {
   const states = new States(run);
   const events: number[] = [];
   let event = -1;
@@ -276,27 +280,28 @@ export function findMoments(lesson: Lesson, run: Run): Moments {
     const before = event;
     // The clauses of the condition that have been true at some event, for the error message.
     const held = new Set<Clause>();
-    const isMoment = (at: number): boolean => {
+    const holdsAt = (at: number): boolean => {
       const scene = { run, event: at, servers: states.at(at) };
       const now = clauses.filter(({ isNow }) => isNow(scene));
       for (const clause of now) held.add(clause);
       return now.length === clauses.length;
     };
-    do event++;
-    while (event < run.length && !isMoment(event));
+
+    event++;
+    while (event < run.length && !holdsAt(event)) event++;
     if (event >= run.length) {
       return { events, problem: neverComes(i, clauses, held, before < 0 ? 0 : run.timeAt(before)) };
     }
     // Include the events that follow at the same instant, such as the messages that a new candidate sends.
-    while (event + 1 < run.length && run.timeAt(event + 1) === run.timeAt(event) && isMoment(event + 1)) event++;
+    while (event + 1 < run.length && run.timeAt(event + 1) === run.timeAt(event) && holdsAt(event + 1)) event++;
     events.push(event);
   }
   return { events, problem: null };
 }
 
 /** Returns the event at which each step stops. @throws InvalidArgumentError if a step's condition never holds */
-export function momentsOf(lesson: Lesson, run: Run): readonly number[] {
-  const { events, problem } = findMoments(lesson, run);
+export function requireStops(lesson: Lesson, run: Run): readonly number[] {
+  const { events, problem } = findStops(lesson, run);
   if (problem !== null) throw problem;
   return events;
 }

@@ -52,8 +52,11 @@ export class RaftCluster implements Meter {
     this.net.longDelays(true);
     lab.addMeter(this);
     this.#journal = lab.watch(this.#cluster, this.servers);
-    if (this.#journal !== null) this.#journal.consumesApplyCh = true;
-    if (this.#journal) this.#interceptor?.report(this.net, this.#journal);
+    if (this.#journal !== null) {
+      // This cluster reads each applyCh itself, so the journal learns of every message on it.
+      this.#journal.consumesApplyCh = true;
+      this.#interceptor?.report(this.net, this.#journal);
+    }
   }
 
   get net(): Network {
@@ -120,8 +123,9 @@ export class RaftCluster implements Meter {
 
   async #consumeApplyCh(i: number, raft: Raft): Promise<void> {
     for await (const msg of raft.applyCh) {
-      if (this.#cluster.nodes[i]?.raft === raft) this.#journal?.applied(i, msg);
-      if (this.#cluster.nodes[i]?.raft === raft) {
+      const isAlive = this.#cluster.nodes[i]?.raft === raft;
+      if (isAlive) {
+        this.#journal?.applied(i, msg);
         this.#check(this.#applyMessage(i, raft, msg));
       } else if (msg.type === "command") {
         // One message may be in flight while its server is killed; it must still match what the others have committed.
@@ -237,10 +241,12 @@ export class RaftCluster implements Meter {
         const started = this.start(next, command);
         if (started.isLeader) index = started.index;
       }
+
       if (index === -1) {
         await this.#lab.sleep(50);
         continue;
       }
+
       const until = clock.now() + 2000;
       while (clock.now() < until) {
         const committed = this.nCommitted(index);

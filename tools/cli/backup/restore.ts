@@ -10,7 +10,7 @@ import * as retrying from "../../../runtime/retrying-fs.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
-import { nodeSettings } from "../../../server/config/settings.js";
+import { nodeSettings, type NodeConfig } from "../../../server/config/settings.js";
 import { combine, readConfigFile } from "../../../server/config/sources.js";
 import { DEFAULT_USER } from "../../../transport/index.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
@@ -76,46 +76,53 @@ export function restoreCommand(program: Command, outside: Outside): void {
 }
 
 async function run(file: string, texts: Texts, outside: Outside): Promise<number> {
-  const { environment } = outside;
-  const {
-    config = environment["KVRAFT_CONFIG"] || undefined,
-    above,
-    skipMissedJobs,
-    trial,
-    keepRevisions,
-  } = readFlags(ownFlags, texts);
+  const { config, above, skipMissedJobs, trial, keepRevisions } = readFlags(ownFlags, texts);
   const shardGroups = texts["shardGroups"] === undefined ? undefined : parseGroups(texts["shardGroups"]);
-  const { nodes, dataDir, engine, clusterId } = nodeSettings;
-  const shared = { nodes, dataDir, engine, clusterId };
-  // The nodes will start with this file, so what it leaves out must get their defaults and not the backup's values.
-  const inFile = config === undefined ? {} : { ...defaultsOf(shared), ...readConfigFile(config) };
-  const { etcdGroup, groups, maxMemoryBytes } = nodeSettings;
-  const given = combine({ ...shared, etcdGroup, groups, maxMemoryBytes }, { file: inFile, environment, flags: texts });
+  const given = readNodeSettings(config, texts, outside);
   if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
   refuseEtcdDirectory(file);
-  const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
-  // Without --nodes, the result is an embedded store for `openStore`, and not a cluster.
+
+  // Without --nodes, the result is an embedded store, and not a cluster. It gets the default engine and cluster id
+  // instead of the backup's, because `openStore` expects those.
   const isStore = given.nodes === undefined;
-  // `openStore` must open the result, whichever cluster the backup is from.
   const options = {
     nodes: given.nodes,
     dataDir: given.dataDir,
-    engine: given.engine ?? (isStore ? engine.defaultValue : undefined),
-    clusterId: given.clusterId ?? (isStore ? clusterId.defaultValue : undefined),
+    engine: given.engine ?? (isStore ? nodeSettings.engine.defaultValue : undefined),
+    clusterId: given.clusterId ?? (isStore ? nodeSettings.clusterId.defaultValue : undefined),
   };
-  const ofEtcd = {
+  const etcdOptions = {
     keepRevisions,
     etcdGroup: given.etcdGroup ?? given.groups?.[0],
     maxMemoryBytes: given.maxMemoryBytes,
   };
+
+  const isJson = texts["json"] !== undefined;
+  const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && !isJson });
   const report = await interruptible((signal) => {
     const bytes = withHints(read(file, outside, bar, signal), file, bar);
-    return restore(bytes, { ...options, ...ofEtcd, shardGroups, above, skipMissedJobs, trial, signal });
+    return restore(bytes, { ...options, ...etcdOptions, shardGroups, above, skipMissedJobs, trial, signal });
   }).finally(() => bar.clear());
+
   if (report.replayWarning !== undefined) warn(outside, report.replayWarning);
   const text = [...describe(report), ...(isStore ? stepsForStore(given.dataDir) : stepsForCluster(report))].join("\n");
-  outside.out(visible(`${texts["json"] === undefined ? text : JSON.stringify(report)}\n`));
+  outside.out(visible(`${isJson ? JSON.stringify(report) : text}\n`));
   return Exit.ok;
+}
+
+/**
+ * Reads those settings of the new nodes that a restore needs. As for a node, the flags override the environment, which
+ * overrides the configuration file.
+ */
+function readNodeSettings(configFlag: string | undefined, texts: Texts, { environment }: Outside): Partial<NodeConfig> {
+  const { nodes, dataDir, engine, clusterId, etcdGroup, groups, maxMemoryBytes } = nodeSettings;
+  const clusterDefinitions = { nodes, dataDir, engine, clusterId };
+  const definitions = { ...clusterDefinitions, etcdGroup, groups, maxMemoryBytes };
+
+  const configFile = configFlag ?? (environment["KVRAFT_CONFIG"] || undefined);
+  // The nodes will start with this file, so what it leaves out must get their defaults and not the backup's values.
+  const file = configFile === undefined ? {} : { ...defaultsOf(clusterDefinitions), ...readConfigFile(configFile) };
+  return combine(definitions, { file, environment, flags: texts });
 }
 
 /** Splits "east=LIST;west=LIST". `restore` checks the lists. */
@@ -181,6 +188,7 @@ function describe(report: RestoreReport): string[] {
     lines.push("the backup is from one node's directory, and may lack acknowledged writes");
   }
   lines.push(...(backup.losses ?? []));
+
   if (jobs.length > 0) {
     const what = report.areMissedJobsSkipped
       ? "these jobs begin anew"
@@ -206,12 +214,10 @@ function stepsForCluster(report: RestoreReport): string[] {
   const settingsOf = ({ engine, clusterId }: RestoredCluster): string =>
     `engine ${engine} and cluster id "${clusterId}"`;
   const directoriesOf = ({ nodes }: RestoredCluster): string[] => nodes.map(({ directory }) => `  ${directory}`);
-  const old = report.shardClusters === undefined ? "all old nodes" : "all old nodes, of the map and of every group";
-  const stop = etcd === undefined ? `stop ${old}, then` : "stop etcd, then";
-  const first = report.isTrial ? "this is a trial, which no client of the real cluster follows;" : stop;
+
   const lines = [
     "",
-    `${first} copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
+    `${firstStep(report)} copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
     ...directoriesOf(report),
   ];
   for (const cluster of shardClusters) {
@@ -222,6 +228,14 @@ function stepsForCluster(report: RestoreReport): string[] {
     lines.push("unlike with etcd, do not restore on each machine: every run makes a different cluster");
   }
   return lines;
+}
+
+/** Returns the words that precede the instruction to start the new nodes. */
+function firstStep({ etcd, isTrial, shardClusters }: RestoreReport): string {
+  if (isTrial) return "this is a trial, which no client of the real cluster follows;";
+  if (etcd !== undefined) return "stop etcd, then";
+  if (shardClusters !== undefined) return "stop all old nodes, of the map and of every group, then";
+  return "stop all old nodes, then";
 }
 
 function describeRevisions({ etcd, revision, revisionWarning, isTrial }: RestoreReport): string[] {

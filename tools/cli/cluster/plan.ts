@@ -90,6 +90,7 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
   const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
   const groups = groupsOf(flags, isNew);
   await Promise.all(groups.flatMap((group) => storesIn(directoryOf(dataDir, group))).map(checkNotRunElsewhere));
+
   const wanted: Plan[] = [];
   for (const [i, group] of groups.entries()) {
     const found = await findNodes(directoryOf(dataDir, group));
@@ -101,8 +102,15 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
     }
     wanted.push(plan);
   }
-  const nodes = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
-  const plans = wanted.map((plan) => ({ ...plan, nodes: nodes.splice(0, plan.nodes.length) }));
+
+  // The nodes of all clusters are probed together, so that their ports are distinct. Each plan then takes its own back.
+  const probed = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
+  const plans: Plan[] = [];
+  for (const plan of wanted) {
+    const nodes = probed.splice(0, plan.nodes.length);
+    plans.push({ ...plan, nodes });
+  }
+
   await makeDirectories(dataDir, groups);
   // The first cluster goes last, because it writes the cluster.json at the top.
   for (const plan of plans.toReversed()) writePlan(plan);
@@ -128,11 +136,7 @@ export async function firstAddresses(flags: ClusterFlags): Promise<NodeAddress[]
 
 /** Returns the `group` of each cluster. @throws ConfigError if the flags contradict the directory or each other. */
 function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boolean): (string | undefined)[] {
-  // A restored directory has the nodes' data, but no configuration yet.
-  const mark = isNew ? "node-1" : CLUSTER_FILE;
-  let count = 0;
-  while (existsSync(join(dataDir, groupName(count), mark))) count++;
-  if (count === 0 && !existsSync(join(dataDir, mark))) count = shardGroups ?? 0;
+  const count = countStoredGroups(dataDir, isNew) ?? shardGroups ?? 0;
   if (shardGroups !== undefined && shardGroups !== count) {
     const found = count === 0 ? "a cluster that is not sharded" : `a store with --shard-groups ${count}`;
     const message = `${dataDir} holds ${found}; leave out --shard-groups to resume it, or use another --data-dir`;
@@ -144,6 +148,16 @@ function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boole
     throw new ConfigError("etcdPort", `--etcd-port does not work with a sharded store: ${why}`);
   }
   return Array.from({ length: count }, (_, i) => groupName(i));
+}
+
+/** Returns the number of shard groups in a directory: 0 if it holds a plain cluster, and null if it holds none. */
+function countStoredGroups(dataDir: string, isNew: boolean): number | null {
+  // A restored directory has the nodes' data, but no configuration yet.
+  const holdsCluster = (directory: string): boolean => existsSync(join(directory, isNew ? "node-1" : CLUSTER_FILE));
+  let count = 0;
+  while (holdsCluster(join(dataDir, groupName(count)))) count++;
+  if (count > 0) return count;
+  return holdsCluster(dataDir) ? 0 : null;
 }
 
 async function makeDirectories(dataDir: string, groups: readonly (string | undefined)[]): Promise<void> {
@@ -162,32 +176,37 @@ async function makeDirectories(dataDir: string, groups: readonly (string | undef
 
 /** The user may have named a directory with other contents, which must stay readable. Only our own is made private. */
 async function makeDirectory(directory: string): Promise<void> {
-  await nodeDisk.makeDirectory(directory, holdsOnly(OWN_FILES, directory));
+  const isPrivate = holdsOnly(OWN_FILES, directory);
+  await nodeDisk.makeDirectory(directory, isPrivate);
 }
 
 /** Reads the previous run's ports and engine, so that nodes and clients find each other again. */
 function readPlan({ dataDir, size, logLevel, engine: wanted }: ClusterFlags, group: string | undefined): Plan {
   const directory = directoryOf(dataDir, group);
   const file = join(directory, CLUSTER_FILE);
-  let nodes: Planned[];
   const roster = readRoster(directory);
+  const nodes: Planned[] = [];
   let engine: EngineName = roster?.engine ?? DEFAULT_ENGINE;
   try {
-    const listed = roster === null ? resolveCluster(readConfigFile(file)).nodes : addressesIn(roster);
-    nodes = listed.flatMap((node) => {
-      const name = nodeFile(directory, node.id);
-      if (roster !== null && !existsSync(name)) return [];
-      const { address, http, etcd, engine: found } = resolveNode(readConfigFile(name));
-      if (roster !== null && addressText(address) !== addressText(node)) return [];
-      engine = found;
+    const members = roster === null ? resolveCluster(readConfigFile(file)).nodes : addressesIn(roster);
+    for (const member of members) {
+      // A roster may list members that this command does not run. They have no file here, or one for another address.
+      const name = nodeFile(directory, member.id);
+      if (roster !== null && !existsSync(name)) continue;
+      const config = resolveNode(readConfigFile(name));
+      if (roster !== null && addressText(config.address) !== addressText(member)) continue;
+
+      const { http, etcd } = config;
       if (http === undefined) throw new ConfigError("httpPort", `${name} has no httpPort`);
-      return { ...node, httpPort: http.port, ...(etcd && { etcdPort: etcd.port }) };
-    });
+      nodes.push({ ...member, httpPort: http.port, ...(etcd && { etcdPort: etcd.port }) });
+      engine = config.engine;
+    }
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
     const message = `${dataDir} holds an incomplete cluster: ${error.message}; fix that file, or use another --data-dir`;
     throw new ConfigError(error.field, message);
   }
+
   // --size is checked only while there is no roster, so that the first run's command still works after the members have
   // changed.
   if (roster === null && nodes.length !== size) {
@@ -233,6 +252,7 @@ export function writePlan(plan: Plan): void {
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
     writeJson(nodeFile(directory, id), config);
   }
+
   if (roster === null) {
     retrying.rmSync(join(directory, ROSTER_FILE), { force: true });
   } else {
@@ -244,7 +264,9 @@ export function writePlan(plan: Plan): void {
 
 /** Returns the ports for an added node, or null while its own port is in use. */
 export async function claimPorts(node: NodeAddress, { nodes }: Plan): Promise<Planned | null> {
-  const etcd = nodes.some(({ etcdPort }) => etcdPort !== undefined) && { etcdPort: 0 };
+  const servesEtcd = nodes.some(({ etcdPort }) => etcdPort !== undefined);
+  const etcd = servesEtcd ? { etcdPort: 0 } : {};
+  // If the usual HTTP port is in use, any free one will do.
   for (const httpPort of [node.port + HTTP_OFFSET, 0]) {
     // A port that is in use is the only error of the probe.
     const [planned] = await probe([{ ...node, httpPort, ...etcd }]).catch(() => []);
@@ -253,11 +275,15 @@ export async function claimPorts(node: NodeAddress, { nodes }: Plan): Promise<Pl
   return null;
 }
 
+/** Plans a new cluster, the one with this `index` among the groups. Their nodes' ports count up from --port. */
 function makePlan(flags: ClusterFlags, group: string | undefined, index: number): Plan {
-  const { dataDir, size, port: first, logLevel, engine = DEFAULT_ENGINE } = flags;
+  const { dataDir, size, logLevel, engine = DEFAULT_ENGINE } = flags;
+  const usesFreePorts = flags.port === 0;
+  const firstPort = flags.port + index * size;
   const nodes = Array.from({ length: size }, (_, i) => {
-    const port = flags.addresses?.[i]?.port ?? (first === 0 ? 0 : first + index * size + i);
-    return { id: i + 1, host: HOST, port, httpPort: first === 0 ? 0 : port + HTTP_OFFSET };
+    const defaultPort = usesFreePorts ? 0 : firstPort + i;
+    const port = flags.addresses?.[i]?.port ?? defaultPort;
+    return { id: i + 1, host: HOST, port, httpPort: usesFreePorts ? 0 : port + HTTP_OFFSET };
   });
   return { group, directory: directoryOf(dataDir, group), nodes, roster: null, engine, logLevel };
 }

@@ -18,6 +18,7 @@ import {
   shell,
   visible,
   visibleJson,
+  type Resolved,
   type Setting,
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
@@ -69,30 +70,41 @@ const REISSUE_NOTICE =
   "(reissue): a holder of the nodes' earlier secret can pose as a node to this user; " +
   'run "kvraft user add NAME --new-secret --overlap 1h --save-secret FILE"';
 
+/** The key prefixes that a user may read and write. The empty prefix covers all keys. */
+type Rights = Record<(typeof RIGHTS)[number], readonly string[]>;
+/** The rights that a command sets. One that is undefined stays as it is. */
+type RightsChange = Record<keyof Rights, readonly string[] | undefined>;
+
 type Action = (context: ClientContext, name: string, texts: Texts, outside: Outside) => Promise<CommandResult>;
 
 const actions: Readonly<Record<string, Action>> = { add, list, remove };
 
 /** Adds `kvraft user` with its actions add, list and remove. */
 export function userCommand(program: Command, outside: Outside): void {
-  addActions(program, outside, outside.err)(
-    "user",
-    async (context, [action = "", name = ""], texts, own) => {
-      if (action !== "list") await warnIfOneGroup(context, own);
-      return (actions[action] as Action)(context, name, texts, own);
-    },
-    userFlags,
-    async ([typed = "", name]) => {
-      const action = typed.toLowerCase();
-      if (!Object.hasOwn(actions, action)) {
-        throw new InvalidArgumentError(`user: unknown action ${visibleJson(typed)}; use add, list or remove`);
-      }
-      if (name === undefined && action !== "list") {
-        throw new InvalidArgumentError(`user ${action}: the user name is missing`);
-      }
-      return [action, name ?? ""];
-    },
-  );
+  const addAction = addActions(program, outside, outside.err);
+  addAction("user", runAction, userFlags, parseArguments);
+}
+
+/** Returns the action and the user's name. It runs before the command connects to the cluster. */
+async function parseArguments([typed = "", name]: readonly string[]): Promise<[action: string, name: string]> {
+  const action = typed.toLowerCase();
+  if (!Object.hasOwn(actions, action)) {
+    throw new InvalidArgumentError(`user: unknown action ${visibleJson(typed)}; use add, list or remove`);
+  }
+  if (name === undefined && action !== "list") {
+    throw new InvalidArgumentError(`user ${action}: the user name is missing`);
+  }
+  return [action, name ?? ""];
+}
+
+async function runAction(
+  context: ClientContext,
+  [action, name]: [action: string, name: string],
+  texts: Texts,
+  outside: Outside,
+): Promise<CommandResult> {
+  if (action !== "list") await warnIfOneGroup(context, outside);
+  return (actions[action] as Action)(context, name, texts, outside);
 }
 
 /**
@@ -107,58 +119,99 @@ async function warnIfOneGroup({ client, limits }: ClientContext, outside: Outsid
   warn(outside, `this changes only group ${parts[0]?.name} of a sharded store; ${advice}`);
 }
 
+/** Adds a user, or changes an existing one. */
 async function add(
   { client, limits }: ClientContext,
   name: string,
   texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
-  const { grant, newSecret, saveSecret: file, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
-  const rights = { read: flags.read, write: flags.write };
-  for (const right of RIGHTS.filter((each) => flags.all || flags[`${each}All`])) {
-    if (rights[right]) warn(outside, `--${right} is ignored, because another flag lets the user ${right} every key`);
-    // The empty prefix covers all keys.
-    rights[right] = [""];
-  }
+  const flags = readFlags(userFlags, texts);
+  const { grant, newSecret, saveSecret: file, overlap: overlapMs } = flags;
+  const requested = requestedRights(flags, outside);
+
   const users = await client.users.list(limits);
-  const known = users.find((user) => user.name === name);
-  if (file !== undefined) checkSecretFile(file, name, known);
-  if (!known && grant) throw new InvalidArgumentError(`there is no user ${name}; to add it, leave out --grant`);
-  if (!known && !rights.read && !rights.write) {
+  const existing = users.find((user) => user.name === name);
+  if (file !== undefined) checkSecretFile(file, name, existing);
+  if (!existing && grant) throw new InvalidArgumentError(`there is no user ${name}; to add it, leave out --grant`);
+  if (!existing && !requested.read && !requested.write) {
     throw new InvalidArgumentError(`user ${name} needs permissions; pass --all, or --read and --write with prefixes`);
   }
-  if (known && grant) {
-    for (const right of RIGHTS) rights[right] &&= [...known[right], ...uncovered(rights[right], known[right])];
-  }
-  const given = Object.entries({ role: flags.role, newSecret, ...rights, overlapMs });
+
+  const change = existing && grant ? addedTo(existing, requested) : requested;
+  const given = Object.entries({ role: flags.role, newSecret, ...change, overlapMs });
   const settings = Object.fromEntries(given.filter(([, value]) => value !== undefined)) as UserSettings;
   const secret = await client.users.set(name, settings, limits);
-  if (known) warnOfLostRights(known, settings, outside);
-  const now = { read: rights.read ?? known?.read ?? [], write: rights.write ?? known?.write ?? [] };
-  if (name === DEFAULT_USER && isDefaultOpen(users.length + (known ? 0 : 1), now)) warn(outside, OPEN_DEFAULT_NOTICE);
-  const summary = `user ${name} reads ${keys(now.read)}; it writes ${keys(now.write)}`;
-  const done = `user ${name} is ${known ? "changed" : "added"}`;
-  if (secret === null) {
-    const text = file === undefined ? done : `${done}; it has no new secret, so ${file} was not written`;
-    return { json: { name, secret, ...now }, text: `${text}\n${summary}` };
-  }
-  if (known?.overlapUntilMs !== undefined) {
-    const what = `the oldest secret of ${name} has ended now, although its overlap ran until ${formatTimeOfDay(known.overlapUntilMs)}`;
+
+  const rights = { read: change.read ?? existing?.read ?? [], write: change.write ?? existing?.write ?? [] };
+  const userCount = existing ? users.length : users.length + 1;
+  if (existing) warnOfLostRights(existing, settings, outside);
+  // The default user should not have every key once there are other users.
+  if (name === DEFAULT_USER && isDefaultOpen(userCount, rights)) warn(outside, OPEN_DEFAULT_NOTICE);
+  if (secret !== null && existing?.overlapUntilMs !== undefined) {
+    const what = `the oldest secret of ${name} has ended now, although its overlap ran until ${formatTimeOfDay(existing.overlapUntilMs)}`;
     warn(outside, `${what}; give the new secret to each program that still has that one`);
   }
+  return reportUser({ name, isNew: !existing, rights, secret }, file, texts, outside);
+}
+
+function requestedRights(flags: Resolved<typeof userFlags>, outside: Outside): RightsChange {
+  const rights = { read: flags.read, write: flags.write };
+  for (const right of RIGHTS) {
+    const coversAllKeys = flags.all || flags[`${right}All`];
+    if (!coversAllKeys) continue;
+    if (rights[right]) warn(outside, `--${right} is ignored, because another flag lets the user ${right} every key`);
+    rights[right] = [""];
+  }
+  return rights;
+}
+
+/** Returns the change for --grant, which keeps the user's prefixes and adds those that they do not cover yet. */
+function addedTo(user: ListedUser, granted: RightsChange): RightsChange {
+  const change = { ...granted };
+  for (const right of RIGHTS) {
+    const wanted = granted[right];
+    if (wanted !== undefined) change[right] = [...user[right], ...uncovered(wanted, user[right])];
+  }
+  return change;
+}
+
+/** A user that `add` has stored. `secret` is null unless the user has got a new one. */
+interface StoredUser {
+  readonly name: string;
+  readonly isNew: boolean;
+  readonly rights: Rights;
+  readonly secret: string | null;
+}
+
+/** Returns the output of `add`. A new secret is saved in `file` if there is one, and is printed otherwise. */
+function reportUser(
+  { name, isNew, rights, secret }: StoredUser,
+  file: string | undefined,
+  texts: Texts,
+  outside: Outside,
+): CommandResult {
+  const summary = `user ${name} reads ${describePrefixes(rights.read)}; it writes ${describePrefixes(rights.write)}`;
+  const done = `user ${name} is ${isNew ? "added" : "changed"}`;
+  if (secret === null) {
+    const text = file === undefined ? done : `${done}; it has no new secret, so ${file} was not written`;
+    return { json: { name, secret, ...rights }, text: `${text}\n${summary}` };
+  }
+
   if (file !== undefined) {
     try {
       writePrivately(file, secret);
-      return { json: { name, secretFile: file, ...now }, text: `${done}; its secret is in ${file}\n${summary}` };
+      return { json: { name, secretFile: file, ...rights }, text: `${done}; its secret is in ${file}\n${summary}` };
     } catch (error) {
       // The cluster already has the new secret, and this is its only copy.
       warn(outside, `${file} cannot be written (${(error as Error).message}), so the secret is printed instead`);
     }
   }
-  // Standard output has only the secret, because scripts save it.
+
+  // Scripts save the standard output, so it has only the secret, and with `isExact` not even a newline.
   if (texts["json"] === undefined) outside.err(`${visible(summary)}\n${SECRET_NOTICE}`);
   return {
-    json: { name, secret, ...now },
+    json: { name, secret, ...rights },
     text: secret,
     isExact: true,
     ...(file !== undefined && { code: Exit.output }),
@@ -166,7 +219,7 @@ async function add(
 }
 
 /** Rejects a file that cannot be written, or that may hold the only copy of another secret. */
-function checkSecretFile(file: string, name: string, known: ListedUser | undefined): void {
+function checkSecretFile(file: string, name: string, existing: ListedUser | undefined): void {
   let text: string;
   try {
     text = textIn(file).trim();
@@ -177,7 +230,7 @@ function checkSecretFile(file: string, name: string, known: ListedUser | undefin
   // The name in a secret proves nothing, because another cluster may have a user of that name.
   const seed = parseUserSecret(text)?.seed;
   // The cluster stores only the verifier, the public key that derives from the secret's seed.
-  const isCurrent = seed && known?.verifier && Buffer.compare(verifierOf(seed), known.verifier) === 0;
+  const isCurrent = seed && existing?.verifier && Buffer.compare(verifierOf(seed), existing.verifier) === 0;
   if (text === "" || isCurrent) return;
   const what = `${file} holds something other than the current secret of user ${name} in this cluster`;
   throw new InvalidArgumentError(`${what}; name another file`);
@@ -193,7 +246,10 @@ function warnOfLostRights(before: ListedUser, change: UserSettings, outside: Out
     const now = change[right] ?? before[right];
     const lost = uncovered(before[right], now);
     if (lost.length > 0) {
-      warn(outside, `user ${before.name} has lost the right to ${right} ${keys(lost)}; it now ${right}s ${keys(now)}`);
+      warn(
+        outside,
+        `user ${before.name} has lost the right to ${right} ${describePrefixes(lost)}; it now ${right}s ${describePrefixes(now)}`,
+      );
     }
   }
   if (before.role === "operator" && change.role === "client") {
@@ -210,8 +266,11 @@ async function remove(
   // Read the users first, because an operator that removes itself can ask nothing afterwards.
   const { users, remembersRemoved } = await client.users.read(limits.timeoutMs);
   await client.users.remove(name, limits);
-  const fallback = users.find((user) => user.name === DEFAULT_USER);
-  if (!remembersRemoved && name !== DEFAULT_USER && fallback && fallback.read.length + fallback.write.length > 0) {
+
+  // Unless the cluster remembers removed users, it treats their certificates like those of any unknown name.
+  const defaultUser = users.find((user) => user.name === DEFAULT_USER);
+  const hasDefaultRights = defaultUser !== undefined && defaultUser.read.length + defaultUser.write.length > 0;
+  if (!remembersRemoved && name !== DEFAULT_USER && hasDefaultRights) {
     const what = `below cluster version 3, a certificate that names ${name} now has the rights of user default`;
     const command = shell`kvraft user add ${name} --read= --write=`;
     warn(outside, `${what}; if there is one, run "${command}"`);
@@ -226,15 +285,16 @@ async function list(
   outside: Outside,
 ): Promise<CommandResult> {
   const users = await client.users.list(limits);
-  if (
-    isDefaultOpen(
-      users.length,
-      users.find(({ name }) => name === DEFAULT_USER),
-    )
-  ) {
-    warn(outside, OPEN_DEFAULT_NOTICE);
-  }
-  const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
+  const defaultUser = users.find(({ name }) => name === DEFAULT_USER);
+  if (isDefaultOpen(users.length, defaultUser)) warn(outside, OPEN_DEFAULT_NOTICE);
+
+  const rows = users.map((user) => [
+    user.name,
+    user.role,
+    authMethodOf(user),
+    describePrefixes(user.read),
+    describePrefixes(user.write),
+  ]);
   const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
   const notes = users.some(({ needsReissue }) => needsReissue) ? [REISSUE_NOTICE] : [];
   return { json, text: [table([["name", "role", "authentication", "reads", "writes"], ...rows]), ...notes].join("\n") };
@@ -247,8 +307,10 @@ function authMethodOf({ name, verifier, needsReissue, overlapUntilMs }: ListedUs
   return name === DEFAULT_USER ? "any unnamed credential" : "its certificate";
 }
 
-const keys = (given: readonly string[]): string =>
-  given.includes("") ? "all keys" : given.map(quoted).join(", ") || "nothing";
+function describePrefixes(given: readonly string[]): string {
+  if (given.includes("")) return "all keys";
+  return given.length === 0 ? "nothing" : given.map(quoted).join(", ");
+}
 
 /** Quotes a prefix that could be mistaken for several, or for the words of the table. */
 const quoted = (prefix: string): string => (/[\s,"\\\p{Cc}]|^nothing$/u.test(prefix) ? JSON.stringify(prefix) : prefix);

@@ -72,102 +72,60 @@ Without arguments the lines are read from standard input. The exit code is 1 if 
 
 /** Adds the commands that work on several keys: list, watch and txn. */
 export function keyCommands(program: Command, outside: Outside): void {
+  addListCommand(program, outside);
+  addWatchCommand(program, outside);
+  addTxnCommand(program, outside);
+}
+
+function checked(args: readonly string[]): Promise<readonly string[]> {
+  checkArguments(args);
+  return Promise.resolve(args);
+}
+
+// ---- list -----------------------------------------------------------------------------------------------------------
+
+function addListCommand(program: Command, outside: Outside): void {
+  // The negative result, "no key ...", goes to standard error, so that a script cannot take it for a key.
   const add = addStoreActions(program, outside, outside.err);
-  const checked = (args: readonly string[]): Promise<readonly string[]> => {
-    checkArguments(args);
-    return Promise.resolve(args);
-  };
-
-  const list = async (
-    context: StoreContext,
-    [prefix = ""]: readonly string[],
-    texts: Texts,
-  ): Promise<CommandResult> => {
-    const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
-    const typed = listOptions(flags);
-    checkArguments([typed.from ?? "", typed.after ?? ""]);
-    if (typed.from !== undefined && typed.after !== undefined) {
-      throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
-    }
-    await warnOfStart(context, prefix, typed, outside);
-
-    const range = withinPrefix(prefix, typed);
-    if (count) return countList(context, prefix, limit, range);
-    const { keysOnly, withTtl } = flags;
-    const { entries, revision, more } = await listPages(context, prefix, limit, range).catch((error: unknown) => {
-      // In a sharded store, one list covers only one folder (a key's part before its first "/").
-      if (!(error instanceof CrossFolderError)) throw error;
-      return scanShards(context, prefix, limit, range).catch(blame("list"));
-    });
-    const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
-    if (entries.length === 0) {
-      return { json, text: `no key${describeStart(typed)} begins with ${visibleJson(prefix)}`, isNo: true };
-    }
-    const rowOf = (entry: Entry): Entry["value"][] => [
-      entry.key,
-      ...(withTtl ? [timeLeftOf(entry)] : []),
-      ...(keysOnly ? [] : [entry.value]),
-    ];
-    const rows = texts["json"] ? [] : entries.map(rowOf);
-    return { json, text: rowsOf(rows, outside.isTerminal) };
-  };
-  add("list", list, listFlags, checked, LIST_FOOTER);
-
-  addCommand(
-    program,
-    outside,
-    {
-      name: "watch",
-      flags: { ...watchFlags, ...storeFlags },
-    },
-    async (texts, args) => {
-      const [prefix = ""] = await checked(args);
-      const { from } = readFlags(watchFlags, texts);
-      const use = (reached: StoreContext): Promise<number> =>
-        watch(reached, prefix, from, texts["json"] !== undefined, outside);
-      // A watch lasts long, so it must not take one of the connections that a node reserves for operators.
-      return withStore(texts, outside, use, { useReserve: false });
-    },
+  add(
+    "list",
+    (context, [prefix = ""], texts) => list(context, prefix, texts, outside),
+    listFlags,
+    checked,
+    LIST_FOOTER,
   );
+}
 
-  const transact = async (
-    { client, limits }: StoreContext,
-    { comparisons, steps, otherwise }: Parsed,
-  ): Promise<CommandResult> => {
-    const { ok, revision, results } = await client.clerk
-      .compare(comparisons, steps, otherwise, limits)
-      .catch(blame("txn"));
-    const done = ok ? steps : otherwise;
-    const json = results.map((result) => (typeof result === "object" && result !== null ? jsonOf(result) : result));
-    const read = results.flatMap((result, i) => {
-      const [what, key] = done[i] ?? [];
-      if (what !== "get") return [];
-      return [[key, (result as Entry | null)?.value ?? null]];
-    });
-    const head = ok ? `ok, revision ${revision}` : `no: a comparison does not hold at revision ${revision}`;
-    return {
-      json: { ok, revision, results: json },
-      text: [head, ...(read.length > 0 ? [rowsOf(read, outside.isTerminal)] : [])].join("\n"),
-      isNo: !ok,
-    };
-  };
-  const addsKeys = ({ steps, otherwise }: Parsed): boolean =>
-    [...steps, ...otherwise].some(([kind]) => kind === "put" || kind === "append");
-  addStoreActions(program, outside, outside.out, addsKeys)(
-    "txn",
-    transact,
-    {},
-    async (args) => {
-      if (args.length > 0) return parseTransaction(await checked(args));
-      const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
-      const bad = lines.findIndex((line) => line.includes("\uFFFD"));
-      if (bad >= 0) {
-        throw new InvalidArgumentError(`line ${bad + 1} of standard input is not UTF-8 text; save it as UTF-8`);
-      }
-      return parseTransaction(lines);
-    },
-    TXN_FOOTER,
-  );
+async function list(context: StoreContext, prefix: string, texts: Texts, outside: Outside): Promise<CommandResult> {
+  const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
+  const given = listOptions(flags);
+  checkArguments([given.from ?? "", given.after ?? ""]);
+  if (given.from !== undefined && given.after !== undefined) {
+    throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
+  }
+  await warnOfStart(context, prefix, given, outside);
+
+  const range = withinPrefix(prefix, given);
+  if (count) return countList(context, prefix, limit, range);
+  const { entries, revision, more } = await listPages(context, prefix, limit, range).catch((error: unknown) => {
+    // In a sharded store, one list covers only one folder (a key's part before its first "/").
+    if (!(error instanceof CrossFolderError)) throw error;
+    // `blame` makes an error name the command, instead of the Clerk's call.
+    return scanShards(context, prefix, limit, range).catch(blame("list"));
+  });
+
+  const { keysOnly, withTtl } = flags;
+  const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
+  if (entries.length === 0) {
+    return { json, text: `no key${describeStart(given)} begins with ${visibleJson(prefix)}`, isNo: true };
+  }
+  const rowOf = (entry: Entry): Entry["value"][] => [
+    entry.key,
+    ...(withTtl ? [timeLeftOf(entry)] : []),
+    ...(keysOnly ? [] : [entry.value]),
+  ];
+  const rows = texts["json"] ? [] : entries.map(rowOf);
+  return { json, text: rowsOf(rows, outside.isTerminal) };
 }
 
 function describeStart({ from, after }: ListOptions): string {
@@ -211,8 +169,10 @@ async function countList(
   limit: number,
   { from, after, before, reverse }: ListOptions,
 ): Promise<CommandResult> {
-  // `countKeys` has no `reverse`, so the start of a descending list becomes the end of its range.
-  const bounds = reverse ? { before: from === undefined ? after : `${from}\0` } : { from, after, before };
+  // `countKeys` has no `reverse`, so the start of a descending list becomes the end of its range. That end is
+  // exclusive, so to include `from` it is the next possible key, which has a NUL appended.
+  const reverseEnd = from === undefined ? after : `${from}\0`;
+  const bounds = reverse ? { before: reverseEnd } : { from, after, before };
   const count = Math.min(limit, await countKeys(client.clerk, prefix, { ...limits, ...bounds }));
   return { json: { count }, text: String(count) };
 }
@@ -239,11 +199,24 @@ async function scanShards(
   return { entries: entries.slice(0, limit), revision: null, more: entries.length > limit };
 }
 
+// ---- watch ----------------------------------------------------------------------------------------------------------
+
+/** A watch prints as it goes, so it is no action with one result, and opens its store itself. */
+function addWatchCommand(program: Command, outside: Outside): void {
+  addCommand(program, outside, { name: "watch", flags: { ...watchFlags, ...storeFlags } }, async (texts, args) => {
+    const [prefix = ""] = await checked(args);
+    const { from } = readFlags(watchFlags, texts);
+    const isJson = texts["json"] !== undefined;
+    // A watch lasts long, so it must not take one of the connections that a node reserves for operators.
+    return withStore(texts, outside, (context) => watch(context, prefix, from, isJson, outside), { useReserve: false });
+  });
+}
+
 async function watch(
   { client, limits }: StoreContext,
   prefix: string,
   from: number | undefined,
-  json: boolean,
+  isJson: boolean,
   { out }: Outside,
 ): Promise<number> {
   const stop = new AbortController();
@@ -264,7 +237,7 @@ async function watch(
       signal: stop.signal,
       ...(from !== undefined && { from }),
     })) {
-      const lines = json
+      const lines = isJson
         ? [JSON.stringify({ revision, changes: changes.map(changeOf) })]
         : changes.map((change) => [revision, ...wordsOf(change)].join("\t"));
       out(visible(`${lines.join("\n")}\n`));
@@ -286,6 +259,53 @@ const wordsOf = (change: Change): string[] =>
 
 const changeOf = (change: Change): object =>
   change.type === "put" ? { type: "put", ...jsonOf(change.entry) } : change;
+
+// ---- txn ------------------------------------------------------------------------------------------------------------
+
+function addTxnCommand(program: Command, outside: Outside): void {
+  // The negative result goes to standard output, because it has the values that the "else" operations have read.
+  const add = addStoreActions(program, outside, outside.out, addsKeys);
+  const parse = (args: readonly string[]): Promise<Parsed> => readTransaction(args, outside);
+  add("txn", (context, transaction) => transact(context, transaction, outside), {}, parse, TXN_FOOTER);
+}
+
+function addsKeys({ steps, otherwise }: Parsed): boolean {
+  return [...steps, ...otherwise].some(([kind]) => kind === "put" || kind === "append");
+}
+
+/** Parses the arguments or, if there are none, the lines of standard input. */
+async function readTransaction(args: readonly string[], outside: Outside): Promise<Parsed> {
+  if (args.length > 0) return parseTransaction(await checked(args));
+  const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
+  const bad = lines.findIndex((line) => line.includes("\uFFFD"));
+  if (bad >= 0) {
+    throw new InvalidArgumentError(`line ${bad + 1} of standard input is not UTF-8 text; save it as UTF-8`);
+  }
+  return parseTransaction(lines);
+}
+
+async function transact(
+  { client, limits }: StoreContext,
+  { comparisons, steps, otherwise }: Parsed,
+  outside: Outside,
+): Promise<CommandResult> {
+  const { ok, revision, results } = await client.clerk
+    .compare(comparisons, steps, otherwise, limits)
+    .catch(blame("txn"));
+
+  // There is one result for each operation that has run. The text shows only those of the gets.
+  const executed = ok ? steps : otherwise;
+  const rows = results.flatMap((result, i) => {
+    const [kind, key] = executed[i] ?? [];
+    if (kind !== "get") return [];
+    return [[key, (result as Entry | null)?.value ?? null]];
+  });
+  const verdict = ok ? `ok, revision ${revision}` : `no: a comparison does not hold at revision ${revision}`;
+  const text = rows.length === 0 ? verdict : `${verdict}\n${rowsOf(rows, outside.isTerminal)}`;
+
+  const json = results.map((result) => (typeof result === "object" && result !== null ? jsonOf(result) : result));
+  return { json: { ok, revision, results: json }, text, isNo: !ok };
+}
 
 /** Converts an entry for JSON output. A binary value goes into the field `base64` instead of `value`. */
 function jsonOf({ key, value, ...numbers }: Entry, keysOnly = false): object {

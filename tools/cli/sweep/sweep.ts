@@ -30,6 +30,7 @@ import { addCommand, readFlags } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { keepAsPage, keepResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
+import type * as FleetModule from "./fleet.js";
 import { codeLines, coverageLines, describePlan, describeStop, describeSweep } from "./format.js";
 import { failureLine, faultLines, keepLines, replayCommand, verdictLine } from "./format.js";
 import { checkModes } from "./modes.js";
@@ -96,126 +97,167 @@ export function sweepCommand(program: Command, outside: Outside): void {
     const flags = { ...readFlags(sweepFlags, texts), json: texts["json"] !== undefined };
     const { plans, replay, shrink } = flags;
     if (plans !== undefined) return (await import("./stored.js")).replayStored(plans, flags, outside);
-    const isGivenEngine = texts["engine"] !== undefined;
+
+    // `source` is a seed, or the file of a plan.
     const source = replay ?? shrink;
-    if (flags.fleet && source !== undefined) {
+    if (source === undefined) return sweepMany(flags, outside);
+
+    const isGivenEngine = texts["engine"] !== undefined;
+    if (flags.fleet) {
       const { readFleetPlan, replayFleet, shrinkFleetPlan } = await import("./fleet.js");
-      const plan = checkEngine(readFleetPlan(source, flags.engine), source, flags, isGivenEngine);
-      return (replay === undefined ? shrinkFleetPlan : replayFleet)(plan, flags, outside);
+      const plan = readFleetPlan(source, flags.engine);
+      if (isGivenEngine) checkEngine(plan, source, flags);
+      return replay === undefined ? shrinkFleetPlan(plan, flags, outside) : replayFleet(plan, flags, outside);
     }
-    const read = (from: string): Plan => checkEngine(readPlan(from, flags), from, flags, isGivenEngine);
-    if (replay !== undefined) return replayOne(read(replay), replay, flags, outside);
-    if (shrink !== undefined) return shrinkOne(read(shrink), flags, outside);
-    return sweepMany(flags, outside);
+    const plan = readPlan(source, flags);
+    if (isGivenEngine) checkEngine(plan, source, flags);
+    return replay === undefined ? shrinkOne(plan, flags, outside) : replayOne(plan, source, flags, outside);
   });
 }
 
-async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<number> {
-  const { checkDeterminism, coverage, dir, engine, nodes, shards, fleet, json, maxFailures, seeds, workers } = flags;
-  const also = flags.also === undefined ? [] : readSeedList(flags.also, flags);
-  await makeFolder("--dir", dir);
-  // The functions for --fleet, which are loaded only if they are needed.
-  const fleets = fleet ? await import("./fleet.js") : null;
-  const describe = (seed: number): string =>
-    fleets?.describeFleetSeed(seed, engine) ?? describePlan(planOf(seed, flags));
+/** What a sweep runs, besides what its flags say. */
+interface SweepSetup {
+  /** The seeds of --also, which run before those from `firstSeed` on. */
+  readonly listedSeeds: readonly number[];
+  readonly firstSeed: number;
+  /** The commit or version of kvraft. A seed repeats its run only with the same code. */
+  readonly version: string;
+  /** The functions for --fleet, which are loaded only with that flag. */
+  readonly fleetModule: typeof FleetModule | null;
+}
+
+type SweepResult = Awaited<ReturnType<typeof sweep>>;
+
+async function sweepMany(flags: SweepFlags, outside: Outside): Promise<number> {
+  const listedSeeds = flags.also === undefined ? [] : readSeedList(flags.also, flags);
+  await makeFolder("--dir", flags.dir);
+  const fleetModule = flags.fleet ? await import("./fleet.js") : null;
   const firstSeed = flags.today ? seedOfToday() : flags.from;
-  const code = codeName();
-  const count = seeds + also.length;
-  const progress = new Progress(count, err, process.stderr.isTTY);
+  const setup = { listedSeeds, firstSeed, version: describeVersion(), fleetModule };
+
+  // Ctrl-C stops the sweep early, and its results are still reported.
   const stop = new AbortController();
   const onSignal = (): void => stop.abort();
   process.once("SIGINT", onSignal);
-  if (!json) {
-    const more = also.length === 0 ? "" : `, and ${also.length} that failed once`;
-    out(`seeds ${firstSeed} to ${firstSeed + seeds - 1}${more}, on ${workers} threads\n`);
-  }
-  function* all(): Generator<number> {
-    yield* also;
-    for (let i = 0; i < seeds; i++) yield firstSeed + i;
-  }
   try {
-    const { tally, seconds, unreached, warmRate } = await sweep({
-      engine,
-      nodes,
-      shards,
-      fleet,
-      checkDeterminism,
-      seeds: all(),
-      count,
-      workers,
-      maxFailures,
-      stuckMs: STUCK_MS,
-      signal: stop.signal,
-      watchesCode: coverage && workers > 1 && !fleet,
-      seconds: flags.seconds ?? Infinity,
-      onRun: (sums, outcome) => {
-        if (!outcome.ok) {
-          progress.clear();
-          err(`${failureLine(outcome, describe(outcome.seed), flags, code)}\n`);
-        }
-        progress.update(sums);
-      },
-    });
-    progress.clear();
-    const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond: warmRate };
-    const head = { code, engine, nodes, shards, fleet, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
-    const summary = { ...head, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
-    const keep = fleets?.keepAsLog(engine) ?? keepAsPage(flags);
-    const unwritten = await keepResults(dir, flags, summary, tally.failures, keep, (seed, record, planFile) =>
-      err(keepLines(seed, record, planFile, flags)),
-    );
-    if (json) {
-      out(`${JSON.stringify(summary)}\n`);
-    } else {
-      const lines = fleets
-        ? [...faultLines(tally), "", ...fleets.pairLines(tally)]
-        : [...coverageLines(tally), ...codeLines(unreached)];
-      if (coverage) out(`${lines.join("\n")}\n`);
-      const where = unwritten === null ? `summary in ${join(dir, "summary.json")}` : "not all of it could be written";
-      out(`${describeSweep(tally, seconds, warmRate)}; ${where}\n`);
-    }
-    if (unwritten !== null) {
-      err(`kvraft: ${unwritten.message} [${unwritten.code}]\n`);
-      return Exit.usage;
-    }
-    return tally.failures.length === 0 ? Exit.ok : Exit.no;
+    const result = await runSweep(setup, flags, stop.signal, outside);
+    return await reportSweep(result, setup, flags, outside);
   } finally {
     process.removeListener("SIGINT", onSignal);
   }
 }
 
-/** Returns `plan`, unless its engine differs from --engine. Then the user has probably picked the wrong file. */
-function checkEngine<P extends Pick<Plan, "engine">>(
-  plan: P,
-  source: string,
-  { engine }: SweepFlags,
-  isGivenEngine: boolean,
-): P {
+/** Runs the seeds, and prints the progress and each failure as it occurs. */
+async function runSweep(
+  { listedSeeds, firstSeed, version, fleetModule }: SweepSetup,
+  flags: SweepFlags,
+  signal: AbortSignal,
+  { out, err }: Outside,
+): Promise<SweepResult> {
+  const { checkDeterminism, coverage, engine, nodes, shards, fleet, json, maxFailures, seeds, workers } = flags;
+  const count = listedSeeds.length + seeds;
+  function* allSeeds(): Generator<number> {
+    yield* listedSeeds;
+    for (let i = 0; i < seeds; i++) yield firstSeed + i;
+  }
+  const describeSeed = (seed: number): string =>
+    fleetModule?.describeFleetSeed(seed, engine) ?? describePlan(planOf(seed, flags));
+
+  const progress = new Progress(count, err, process.stderr.isTTY);
+  if (!json) {
+    const more = listedSeeds.length === 0 ? "" : `, and ${listedSeeds.length} that failed once`;
+    out(`seeds ${firstSeed} to ${firstSeed + seeds - 1}${more}, on ${workers} threads\n`);
+  }
+  const result = await sweep({
+    engine,
+    nodes,
+    shards,
+    fleet,
+    checkDeterminism,
+    seeds: allSeeds(),
+    count,
+    workers,
+    maxFailures,
+    stuckMs: STUCK_MS,
+    signal,
+    // Code coverage is collected only in worker threads, and with --workers 1 the seeds run in this thread.
+    watchesCode: coverage && workers > 1 && !fleet,
+    seconds: flags.seconds ?? Infinity,
+    onRun: (tally, outcome) => {
+      if (!outcome.ok) {
+        progress.clear();
+        err(`${failureLine(outcome, describeSeed(outcome.seed), flags, version)}\n`);
+      }
+      progress.update(tally);
+    },
+  });
+  progress.clear();
+  return result;
+}
+
+/** Saves the summary and the failures in --dir, prints the findings, and returns the exit code. */
+async function reportSweep(
+  { tally, seconds, unreached, warmRate }: SweepResult,
+  { firstSeed, version, fleetModule }: SweepSetup,
+  flags: SweepFlags,
+  { out, err }: Outside,
+): Promise<number> {
+  const { checkDeterminism, coverage, dir, engine, nodes, shards, fleet, json, seeds, workers } = flags;
+  const settings = { code: version, engine, nodes, shards, fleet, firstSeed, count: seeds, workers, checkDeterminism };
+  const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond: warmRate };
+  const summary = { ...settings, ...rates, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
+
+  const saveFailure = fleetModule?.keepAsLog(engine) ?? keepAsPage(flags);
+  const printSavedFiles = (seed: number, record: string | null, planFile: string): void =>
+    err(keepLines(seed, record, planFile, flags));
+  const writeError = await keepResults(dir, flags, summary, tally.failures, saveFailure, printSavedFiles);
+
+  if (json) {
+    out(`${JSON.stringify(summary)}\n`);
+  } else {
+    const lines = fleetModule
+      ? [...faultLines(tally), "", ...fleetModule.pairLines(tally)]
+      : [...coverageLines(tally), ...codeLines(unreached)];
+    if (coverage) out(`${lines.join("\n")}\n`);
+    const where = writeError === null ? `summary in ${join(dir, "summary.json")}` : "not all of it could be written";
+    out(`${describeSweep(tally, seconds, warmRate)}; ${where}\n`);
+  }
+
+  if (writeError !== null) {
+    err(`kvraft: ${writeError.message} [${writeError.code}]\n`);
+    return Exit.usage;
+  }
+  return tally.failures.length === 0 ? Exit.ok : Exit.no;
+}
+
+/** Rejects a file whose engine differs from --engine, because the user has probably picked the wrong file. */
+function checkEngine(plan: Pick<Plan, "engine">, source: string, { engine }: SweepFlags): void {
   const { engine: own = "raft" } = plan;
-  if (!isGivenEngine || own === engine) return plan;
+  if (own === engine) return;
   throw new InvalidArgumentError(`--engine ${engine} cannot be used with ${source}, which is a plan for ${own}`);
 }
 
-async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<number> {
+async function replayOne(plan: Plan, source: string, flags: SweepFlags, outside: Outside): Promise<number> {
   if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
-  const replay = seedOf(source) !== null ? replayCommand(plan) : shell`npx kvraft sweep --replay ${source}`;
-  const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await record();
-  async function record(): Promise<Outcome> {
-    const program = await programOf(plan);
-    const recorded = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });
-    if (flags.inspect !== undefined) writeInspector(flags.inspect, recorded.record);
-    if (flags.json || flags.quiet) return recorded.outcome;
-    out(`${describePlan(plan)}\n\n`);
-    for (const line of recordLines(recorded.record)) out(`${line}\n`);
-    out("\n");
-    return recorded.outcome;
-  }
-  if (flags.json) {
-    out(`${JSON.stringify(outcome)}\n`);
-  } else {
-    out(`${verdictLine(outcome)}\n`);
-  }
+  const outcome = flags.checkDeterminism
+    ? await checkPlanRun(plan, { checkDeterminism: true })
+    : await runAndShow(plan, source, flags, outside);
+  outside.out(`${flags.json ? JSON.stringify(outcome) : verdictLine(outcome)}\n`);
   return outcome.ok ? Exit.ok : Exit.no;
+}
+
+/** Runs a plan, writes its page for --inspect, and prints its events unless --json or --quiet is given. */
+async function runAndShow(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<Outcome> {
+  const replay = seedOf(source) !== null ? replayCommand(plan) : shell`npx kvraft sweep --replay ${source}`;
+  const program = await programOf(plan);
+  const { record, outcome } = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });
+  if (flags.inspect !== undefined) writeInspector(flags.inspect, record);
+  if (flags.json || flags.quiet) return outcome;
+
+  out(`${describePlan(plan)}\n\n`);
+  for (const line of recordLines(record)) out(`${line}\n`);
+  out("\n");
+  return outcome;
 }
 
 async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside): Promise<number> {
@@ -226,11 +268,13 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
     out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
     return Exit.ok;
   }
+
   const { plan, outcome } = shrunk;
   const name = `seed ${before.seed}, made smaller: ${outcome.violation?.rule}`;
   if (testFile !== null) writeText(testFile, testOfPlan(plan, name, outcome));
   writePlan(planFile, { ...plan, ...(flags.about !== undefined && { about: flags.about }) });
   if (flags.inspect !== undefined) await writePage(flags.inspect, plan, shell`npx kvraft sweep --replay ${planFile}`);
+
   const files = testFile === null ? `the plan is in ${planFile}` : `a test is in ${testFile}, the plan in ${planFile}`;
   out(
     `${verdictLine(outcome)}\n${shrunk.runs} runs; what is left: ${describePlan(plan)}\n` +
@@ -249,10 +293,12 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
   const planFile = target.replace(/(\.test)?\.ts$/, ".json");
   checkWritable(to === undefined ? "the test" : "--to", target);
   if (testFile !== null) checkWritable("the plan", planFile);
+
   if (inspect === undefined) return { testFile, planFile };
   if ([target, planFile].some((file) => resolve(file) === resolve(inspect))) {
-    const taken = testFile === null ? "the plan goes to" : `the test and the plan go to ${testFile} and`;
-    throw new InvalidArgumentError(`--inspect ${inspect}: ${taken} ${planFile}`);
+    const conflict =
+      testFile === null ? `the plan goes to ${planFile}` : `the test and the plan go to ${testFile} and ${planFile}`;
+    throw new InvalidArgumentError(`--inspect ${inspect}: ${conflict}`);
   }
   checkWritable("--inspect", inspect);
   return { testFile, planFile };
@@ -285,7 +331,7 @@ function seedOfToday(): number {
 }
 
 /** Returns the git commit if this code runs from its repository, and otherwise the package's version. */
-function codeName(): string {
+function describeVersion(): string {
   // The package's root is three folders up from the source file, and four from the compiled one.
   for (const up of ["../../../", "../../../../"]) {
     const root = fileURLToPath(new URL(up, import.meta.url));

@@ -34,6 +34,11 @@ export function load(record: unknown): Loaded {
   return { run, states: new States(run), visible: new Visible(run) };
 }
 
+/** Returns the position in a sorted list of the last event that is not after `event`, or -1. */
+function lastAtOrBefore(events: Int32Array, event: number): number {
+  return lowerBound(events, event + 1) - 1;
+}
+
 /** The state of the timeline view: the run on the screen, the cursor in it, and the user's selection. */
 export class App {
   readonly viewport = new Viewport();
@@ -44,7 +49,7 @@ export class App {
   cursor = 0;
   selection: Selection | null = null;
   /** The events that match the search. */
-  hits: readonly number[] = [];
+  matches: readonly number[] = [];
   /** The first event in which a fork (a rerun with a change) differs from the original run. */
   divergence: number | null = null;
   /** A second run, which is drawn below this one on the same time axis. */
@@ -87,7 +92,7 @@ export class App {
 
   /** The last listed event at or before the cursor. It differs from the cursor only while the servers are folded. */
   get #listedCursor(): number {
-    return this.listed[Math.max(0, lowerBound(this.listed, this.cursor + 1) - 1)] ?? 0;
+    return this.listed[Math.max(0, lastAtOrBefore(this.listed, this.cursor))] ?? 0;
   }
 
   foldServers(isFolded: boolean): void {
@@ -101,11 +106,11 @@ export class App {
   }
 
   scene(): Scene {
-    const { loaded, viewport, cursor, selection, hits, divergence, other } = this;
+    const { loaded, viewport, cursor, selection, matches, divergence, other } = this;
     const height = other === null ? this.timeline.height : Math.floor(this.timeline.height / 2);
     const caption = other === null ? "" : this.captions[0];
     const lanes = new SwimLanes(loaded, height, viewport, this.areServersFolded);
-    return { loaded, viewport, lanes, cursor, selection, hits, divergence, caption, theme: this.#theme };
+    return { loaded, viewport, lanes, cursor, selection, hits: matches, divergence, caption, theme: this.#theme };
   }
 
   /** Switches to another run, and keeps the cursor's time and the visible range. */
@@ -114,7 +119,7 @@ export class App {
     const { fromMs, toMs } = this.viewport;
     this.loaded = loaded;
     this.selection = null;
-    this.hits = [];
+    this.matches = [];
     this.divergence = divergence;
     this.viewport.fit(loaded.run.endMs);
     this.viewport.show(fromMs, toMs);
@@ -133,7 +138,8 @@ export class App {
   /** Moves the cursor by a number of listed events. */
   step(by: number): void {
     const { listed, cursor } = this;
-    const from = by > 0 ? lowerBound(listed, cursor + 1) - 1 : lowerBound(listed, cursor);
+    // If the cursor is between two listed events, one step must reach the nearer one in its direction.
+    const from = by > 0 ? lastAtOrBefore(listed, cursor) : lowerBound(listed, cursor);
     this.go(listed[Math.max(0, Math.min(from + by, listed.length - 1))] ?? 0);
   }
 
@@ -233,14 +239,19 @@ export class App {
     if (run.hasPrograms) timeline.canvas.style.minHeight = `${this.scene().lanes.leastHeight}px`;
     // Read all sizes before changing the DOM, because each read after a change forces a new layout.
     for (const surface of [timeline, overview, matrix]) surface.prepare();
+
     const scene = this.scene();
     this.#drawPanel();
     this.#drawTimelines(scene);
     drawOverview(overview, scene);
     showFigures(byId("figures"), run, states, this.#theme);
-    if (run.record.isFromOutside) return showApplied(byId("applied"), run, this.cursor, this.#theme);
-    drawMatrix(matrix, scene, this.#firstColumn());
-    showStores(byId("stores"), run, states, this.areServersFolded);
+    if (run.record.isFromOutside) {
+      // The servers' logs and stores were not recorded, so only what they have applied can be shown.
+      showApplied(byId("applied"), run, this.cursor, this.#theme);
+    } else {
+      drawMatrix(matrix, scene, this.#firstColumn());
+      showStores(byId("stores"), run, states, this.areServersFolded);
+    }
   }
 
   #drawTimelines(scene: Scene): void {
@@ -289,7 +300,7 @@ export class App {
   }
 
   /** Returns the tooltip for a point of the log matrix. */
-  entryAt(x: number, y: number): string | null {
+  matrixTooltipAt(x: number, y: number): string | null {
     const { server, index } = cellAt(x, y, this.#firstColumn());
     const state = this.loaded.states.at(this.cursor)[server];
     if (!state || index < 1 || index > state.lastIndex) return null;
@@ -303,15 +314,19 @@ export class App {
   }
 
   /** Returns the tooltip for a point of the timeline. */
-  wordsAt(x: number, y: number): string | null {
+  timelineTooltipAt(x: number, y: number): string | null {
     const ticks = this.ticksAt(x, y).slice(-MOST_TIP_LINES);
     if (ticks.length > 0) return ticks.map((event) => eventText(this.run, event)).join("\n");
+
     const hit = this.hitAt(x, y);
     if (hit?.type === "operation") {
       const { client } = hit.operation;
-      return `${this.run.hasPrograms ? nameOf(this.run, client) : `client ${-1 - client}`}: ${operationGist(hit.operation)}`;
+      // In a record, client c has the number -1 - c.
+      const name = this.run.hasPrograms ? nameOf(this.run, client) : `client ${-1 - client}`;
+      return `${name}: ${operationGist(hit.operation)}`;
     }
     if (hit?.type === "message") return this.#messageTooltip(hit.message);
+
     if (x < GUTTER) return null;
     const ms = this.viewport.ms(x);
     const server = this.scene().lanes.serverAt(y);
@@ -324,8 +339,10 @@ export class App {
 
   #messageTooltip(message: Message): string {
     const { run } = this;
-    const path = `${seconds(run.timeAt(message.sent))} s  `;
-    return path + eventText(run, message.sent).replace(messageGist(run, message), `\n${messageGist(run, message)}`);
+    const time = seconds(run.timeAt(message.sent));
+    // The event's text is the route and then the gist, which gets a line of its own.
+    const gist = messageGist(run, message);
+    return `${time} s  ${eventText(run, message.sent).replace(gist, `\n${gist}`)}`;
   }
 }
 
@@ -341,11 +358,13 @@ export function showHeader(loaded: Loaded, app: App): void {
     `${(showsStore ? loaded.run : programEvents).length.toLocaleString("en")} events`,
   ];
   byId("facts").textContent = facts.join(" · ");
+
   const verdict = byId("verdict");
   verdict.className = record.outcome.ok ? "ok" : "bad";
   fill(verdict, el("b", {}, record.outcome.ok ? "passed" : "failed"), ` ${record.outcome.text.split("\n", 1)[0]}`);
   verdict.title = record.outcome.text;
   showFailure(loaded.run, (event) => app.go(event));
+
   byId("inspector").classList.toggle("from-outside", record.isFromOutside === true);
   byId("inspector").classList.toggle("programs", loaded.run.hasPrograms);
   byId("inspector").classList.toggle("without-store", !showsStore);

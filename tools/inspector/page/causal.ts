@@ -3,7 +3,7 @@
 
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
-import { actorName, entriesOf, fieldOf, isRound, nameOf, VERBS } from "./format.js";
+import { actorName, entriesOf, fieldOf, isLeaderRequest, nameOf, VERBS } from "./format.js";
 
 export interface ChainLink {
   readonly event: number;
@@ -112,7 +112,7 @@ class Tracer {
   /** Whether the message belongs to the heartbeat round with which a leader confirms this read (ReadIndex). */
   #isConfirmation(message: Message): boolean {
     if (this.#entries.size > 0 || message.from < 0) return false;
-    if (!isRound(message) || !this.#isRead()) return false;
+    if (!isLeaderRequest(message) || !this.#isRead()) return false;
     let asked = false;
     for (const other of this.#messages) {
       if (other.from === message.from && other.to === message.to) return false;

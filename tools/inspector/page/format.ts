@@ -50,7 +50,11 @@ function classOfOther(run: Run, message: Message): MessageClass {
   if (purpose === "vote" || /vote/i.test(method)) return "vote";
   if (/snapshot/i.test(method)) return "snapshot";
   if (purpose !== "replication" && !/append|heartbeat/i.test(method)) return "client";
-  return /\[\]|^\{[^[]*$/.test(run.text(fieldOf(request, "content") as number)) ? "heartbeat" : "append";
+
+  // The content is the request as text. Without entries, it has an empty list, or is an object without any list.
+  const content = run.text(fieldOf(request, "content") as number);
+  const isEmpty = content.includes("[]") || (content.startsWith("{") && !content.includes("["));
+  return isEmpty ? "heartbeat" : "append";
 }
 
 function isReplication(name: string): boolean {
@@ -58,7 +62,7 @@ function isReplication(name: string): boolean {
 }
 
 /** Whether this is an append or heartbeat from a leader. Replies to those confirm that it still leads. */
-export function isRound(message: Message): boolean {
+export function isLeaderRequest(message: Message): boolean {
   return message.request === null && isReplication(MESSAGE_KINDS[message.kind] ?? "other");
 }
 
@@ -236,16 +240,23 @@ export function outcomeOf(run: Run, message: Message): string {
   return words.join("; ");
 }
 
+/** Describes an operation without its result. */
+function callText({ type, f, key, argument }: Operation): string {
+  const isHttp = type === "sent" || type === "served";
+  if (isHttp) return f;
+  return argument === "" ? `${f} ${key}` : `${f} ${key} ${argument}`;
+}
+
+/** The words for an operation that has neither succeeded nor got an answer. */
+const UNANSWERED = { open: "no answer", fail: "did not happen", unknown: "unknown" } as const;
+
+/** Describes an operation with its result. */
 export function operationGist(operation: Operation): string {
-  const { f, key, argument, outcome, answer } = operation;
-  const call =
-    operation.type === "sent" || operation.type === "served"
-      ? f
-      : `${f} ${key}${argument === "" ? "" : ` ${argument}`}`;
-  if (operation.type === "watch" && answer === "") return call;
-  if (outcome === "ok") return answer === "" ? call : `${call} → ${answer}`;
+  const { type, outcome, answer } = operation;
+  const call = callText(operation);
   if (answer !== "") return `${call} → ${answer}${outcome === "unknown" ? ", maybe applied" : ""}`;
-  return `${call} → ${outcome === "open" ? "no answer" : outcome === "fail" ? "did not happen" : "unknown"}`;
+  if (outcome === "ok" || type === "watch") return call;
+  return `${call} → ${UNANSWERED[outcome]}`;
 }
 
 /** The verbs for the start and the end of an operation. */
@@ -293,7 +304,7 @@ export function eventText(run: Run, event: number): string {
     case EventKind.restore:
       return `${who}  restores its store from the snapshot up to ${run.b[event]}`;
     case EventKind.invoke:
-      return `${who}  ${begins} ${operation ? operationGist({ ...operation, outcome: "ok", answer: "" }) : ""}`;
+      return `${who}  ${begins} ${operation ? callText(operation) : ""}`;
     case EventKind.return:
       return `${who}  ${ends} ${operation ? operationGist(operation) : ""}`;
     case EventKind.yield:
@@ -315,25 +326,33 @@ export function eventText(run: Run, event: number): string {
   }
 }
 
-function logEnd(step: StepData): number {
-  return (step.s ?? 0) + (step.e?.length ?? 0);
+function logEnd({ s: snapshotIndex = 0, e: entries = [] }: StepData): number {
+  return snapshotIndex + entries.length;
 }
 
 function stepText(step: StepData, run: Run, server: number): string {
   const words: string[] = [];
-  const { r, t, v, l, c, g, f, e = [], s, d, m, n = [], h } = step;
-  if (r !== undefined) words.push(r === RoleCode.leader ? "becomes LEADER" : `becomes ${roleName(r)}`);
-  if (t !== undefined) words.push(`term ${termNumber(t)}`);
-  if (v !== undefined && v >= 0) words.push(`votes for S${v}`);
-  if (g !== undefined && g.length > 0) words.push(`has votes of ${g.map((id) => `S${id}`).join(" ")}`);
-  if (l !== undefined && l !== server) words.push(l < 0 ? "knows no leader" : `follows S${l}`);
-  if (s !== undefined) words.push(`log begins after ${s}`);
-  if (f !== undefined) words.push(appendText(run, f, e));
-  if (m !== undefined) words.push(m.length === 0 ? "waits to be added" : `voters ${m.map((id) => `S${id}`).join(" ")}`);
-  if (n.length > 0) words.push(`learners ${n.map((id) => `S${id}`).join(" ")}`);
-  if (h !== undefined) words.push(`shard: ${h.state}, epoch ${h.epoch}`);
-  if (c !== undefined) words.push(`commit ${c}`);
-  if (d !== undefined) words.push(`durable to ${d}`);
+  const namesOf = (servers: readonly number[]): string => servers.map((id) => `S${id}`).join(" ");
+
+  const { r: role, t: term, v: votedFor, g: granters = [], l: leader } = step;
+  if (role !== undefined) words.push(role === RoleCode.leader ? "becomes LEADER" : `becomes ${roleName(role)}`);
+  if (term !== undefined) words.push(`term ${termNumber(term)}`);
+  if (votedFor !== undefined && votedFor >= 0) words.push(`votes for S${votedFor}`);
+  if (granters.length > 0) words.push(`has votes of ${namesOf(granters)}`);
+  if (leader !== undefined && leader !== server) words.push(leader < 0 ? "knows no leader" : `follows S${leader}`);
+
+  const { s: snapshotIndex, f: firstIndex, e: entries = [] } = step;
+  if (snapshotIndex !== undefined) words.push(`log begins after ${snapshotIndex}`);
+  if (firstIndex !== undefined) words.push(appendText(run, firstIndex, entries));
+
+  const { m: voters, n: learners = [], h: shard } = step;
+  if (voters !== undefined) words.push(voters.length === 0 ? "waits to be added" : `voters ${namesOf(voters)}`);
+  if (learners.length > 0) words.push(`learners ${namesOf(learners)}`);
+  if (shard !== undefined) words.push(`shard: ${shard.state}, epoch ${shard.epoch}`);
+
+  const { c: commitIndex, d: durableIndex } = step;
+  if (commitIndex !== undefined) words.push(`commit ${commitIndex}`);
+  if (durableIndex !== undefined) words.push(`durable to ${durableIndex}`);
   return words.join(", ");
 }
 

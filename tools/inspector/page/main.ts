@@ -19,11 +19,11 @@ class Page {
   #inspector: Inspector | null = null;
 
   constructor(lessons: Lessons) {
-    // The callback opens an event in the timeline view. A `take` is the recording that the animated view is playing.
-    this.#stage = new Stage(lessons, (take, event) => {
+    // The callback opens an event in the timeline view.
+    this.#stage = new Stage(lessons, (recording, event) => {
       this.#front("inspector");
-      if (this.#inspector === null) this.#inspector = this.#makeInspector(take.loaded);
-      this.#inspector.show(take.loaded, event);
+      if (this.#inspector === null) this.#inspector = this.#makeInspector(recording.loaded);
+      this.#inspector.show(recording.loaded, event);
     });
   }
 

@@ -35,7 +35,7 @@ export function listenToTimeline(app: App): void {
   });
   canvas.addEventListener("pointermove", (event) => {
     if (press === null) {
-      const words = app.wordsAt(event.offsetX, event.offsetY);
+      const words = app.timelineTooltipAt(event.offsetX, event.offsetY);
       canvas.style.cursor = event.offsetY <= AXIS_HEIGHT ? "ew-resize" : words === null ? "grab" : "pointer";
       showTip(words, event);
       return;
@@ -120,7 +120,7 @@ export function listenToOverview(app: App): void {
 
 export function listenToMatrix(app: App): void {
   const { canvas } = app.matrix;
-  canvas.addEventListener("pointermove", (event) => showTip(app.entryAt(event.offsetX, event.offsetY), event));
+  canvas.addEventListener("pointermove", (event) => showTip(app.matrixTooltipAt(event.offsetX, event.offsetY), event));
   canvas.addEventListener("pointerleave", (event) => showTip(null, event));
   onWheel(canvas, (event) => app.scrollMatrix(-Math.sign(event.deltaX || event.deltaY) * 2));
 }

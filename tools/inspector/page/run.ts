@@ -103,6 +103,7 @@ export class Run {
     this.seq = new Float64Array(length);
     this.#messageOf = new Int32Array(length).fill(-1);
     this.#operationOf = new Int32Array(length).fill(-1);
+
     // The record stores each time (in microseconds) and sequence number as the difference from the previous event's.
     for (let i = 0, us = 0, number = 0; i < length; i++) {
       us += time[i] as number;
@@ -140,14 +141,14 @@ export class Run {
     return this.record.entries[entry * 2] as number;
   }
 
+  entryText(entry: number): string {
+    return this.text(this.record.entries[entry * 2 + 1] as number);
+  }
+
   /** Returns the command of an `apply` event, or the description of a `faultBegin` event. */
   subjectOf(event: number): string {
     const [, text] = this.data[event] as number[];
     return this.text(text as number);
-  }
-
-  entryText(entry: number): string {
-    return this.text(this.record.entries[entry * 2 + 1] as number);
   }
 
   messageOf(event: number): Message | null {
@@ -197,16 +198,18 @@ export class Run {
         case EventKind.return:
           this.#completeOperation(i);
           break;
-        case EventKind.yield:
-          this.#operationOf[i] = this.#operationOf[this.a[i] as number] as number;
+        case EventKind.yield: {
+          const invoked = this.a[i] as number;
+          this.#operationOf[i] = this.#operationOf[invoked] as number;
           this.operationOf(i)?.deliveries.push(i);
           break;
+        }
         case EventKind.step: {
-          // The server's new role and commit index, if the step changed them.
-          const { r, c } = this.step(i);
-          if (r === RoleCode.leader) this.marks.election.push(i);
-          if (c !== undefined && c > committed) {
-            committed = c;
+          // A step has only the fields that it has changed.
+          const { r: role, c: commit } = this.step(i);
+          if (role === RoleCode.leader) this.marks.election.push(i);
+          if (commit !== undefined && commit > committed) {
+            committed = commit;
             this.marks.commit.push(i);
           }
           break;
@@ -218,9 +221,10 @@ export class Run {
           this.#addFault(i, openFaults);
           break;
         case EventKind.faultEnd: {
-          const fault = openFaults.get(this.a[i] as number);
+          const number = this.a[i] as number;
+          const fault = openFaults.get(number);
           if (fault) fault.ended = i;
-          openFaults.delete(this.a[i] as number);
+          openFaults.delete(number);
           break;
         }
         case EventKind.violation:
@@ -261,7 +265,8 @@ export class Run {
 
   /** Notes that a message was delivered, dropped or duplicated. */
   #addMessageOutcome(event: number): void {
-    const number = this.#messageOf[this.a[event] as number] as number;
+    const sent = this.a[event] as number;
+    const number = this.#messageOf[sent] as number;
     const message = this.messages[number];
     if (!message) return;
     this.#messageOf[event] = number;
@@ -275,7 +280,9 @@ export class Run {
 
   #addOperation(event: number): void {
     const [f = "", key = "", argument = "", side] = (this.data[event] as number[]).map((id) => this.text(id));
+    const isHttp = side === "sent" || side === "served";
     const isWatch = this.hasPrograms && (f === "watch" || f === "follow");
+    const storeType = isWatch ? "watch" : "call";
     const number = this.operations.length;
     this.#operationOf[event] = number;
     const client = this.a[event] as number;
@@ -288,7 +295,7 @@ export class Run {
       f,
       key,
       argument,
-      type: side === "sent" || side === "served" ? side : isWatch ? "watch" : "call",
+      type: isHttp ? side : storeType,
       deliveries: [],
       returned: null,
       outcome: "open",
@@ -297,7 +304,8 @@ export class Run {
   }
 
   #completeOperation(event: number): void {
-    const number = this.#operationOf[this.a[event] as number] as number;
+    const invoked = this.a[event] as number;
+    const number = this.#operationOf[invoked] as number;
     const operation = this.operations[number];
     if (!operation) return;
     this.#operationOf[event] = number;

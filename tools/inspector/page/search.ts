@@ -41,7 +41,7 @@ export class Search {
   }
 
   go(direction: 1 | -1): void {
-    this.#app.goAmong(this.#app.hits, direction, `no ${direction > 0 ? "later" : "earlier"} event matches`);
+    this.#app.goAmong(this.#app.matches, direction, `no ${direction > 0 ? "later" : "earlier"} event matches`);
   }
 
   #find(): void {
@@ -56,7 +56,7 @@ export class Search {
         if (words.every((word) => lines[event]?.includes(word))) hits.push(event);
       }
     }
-    this.#app.hits = hits;
+    this.#app.matches = hits;
     byId("found").textContent = words.length === 0 ? "" : `${hits.length.toLocaleString("en")} found`;
     this.#app.redraw();
   }

@@ -28,6 +28,20 @@ export interface KVClusterOptions {
   maxRaftState?: number;
 }
 
+/** Tells the journal what a server's Raft applies while `isCurrent`. The service, not the test, consumes `applyCh`. */
+export function journalApplied(
+  lab: Pick<Lab, "journal">,
+  server: number,
+  { applyCh }: Raft,
+  isCurrent: () => boolean,
+): void {
+  // Only a `Channel` can be observed without consuming it, and a solution may use any async iterable.
+  if (!(applyCh instanceof Channel)) return;
+  (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
+    if (isCurrent()) lab.journal?.applied(server, msg);
+  };
+}
+
 /** A clerk whose operations are counted and written into the history of the run. */
 export class LabClerk {
   /** The clerk itself, for operations that should be neither counted nor recorded. */
@@ -64,12 +78,12 @@ export class LabClerk {
   }
 
   /** Makes a call, and records it in the history, for the linearizability check, and in the journal, for reports. */
-  async #record(f: "get" | "put" | "append", key: string, value: string | undefined, call: () => Promise<unknown>) {
+  async #record(kind: "get" | "put" | "append", key: string, value: string | undefined, call: () => Promise<unknown>) {
     this.#count();
-    const token = this.#history.invoke(this.#process, f, key, value);
-    const invoked = this.#journal?.invoked(this.#process, f, key, value ?? "");
+    const token = this.#history.invoke(this.#process, kind, key, value);
+    const invoked = this.#journal?.invoked(this.#process, kind, key, value ?? "");
     const result = (await call()) as string | undefined;
-    this.#history.ok(token, f === "get" ? result : undefined);
+    this.#history.ok(token, kind === "get" ? result : undefined);
     if (invoked) this.#journal?.returned(invoked, result ?? "");
     return result;
   }
@@ -78,20 +92,6 @@ export class LabClerk {
   async check(key: string, expected: string): Promise<void> {
     checkValue(key, await this.get(key), expected);
   }
-}
-
-/** Tells the journal what a server's Raft applies while `isCurrent`. The service, not the test, consumes `applyCh`. */
-export function journalApplied(
-  lab: Pick<Lab, "journal">,
-  server: number,
-  { applyCh }: Raft,
-  isCurrent: () => boolean,
-): void {
-  // Only a `Channel` can be observed without consuming it, and a solution may use any async iterable.
-  if (!(applyCh instanceof Channel)) return;
-  (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
-    if (isCurrent()) lab.journal?.applied(server, msg);
-  };
 }
 
 /**
@@ -265,7 +265,8 @@ export class VersionedCluster extends StoreCluster<RecordedClerk> {
 
     // A put may return ErrMaybe only if the clerk had to resend it, which it need not do without faults and elections.
     const isCalm = (): boolean => !this.hasFaults && knownTerm === this.highestTerm;
-    return this.history.record({ ...checkingDoubts(clerk, link, isCalm), get });
+    const { put } = checkingDoubts(clerk, link, isCalm);
+    return this.history.record({ get, put });
   }
 
   operations(): number {

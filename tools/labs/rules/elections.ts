@@ -17,6 +17,7 @@ import {
   expectToYield,
   FAR_AHEAD,
   newTerm,
+  raiseTermOfPeer,
   REACTION_MS,
   voteRequest,
   voteRequestAfter,
@@ -112,11 +113,12 @@ const sendsHeartbeats: Rule = {
   place: "Figure 2, rules for leaders; §5.2",
   says: "A leader sends AppendEntries to each server more often than the election timeout, also while another server does not reply. Its own election timer starts no election.",
   async play(begin) {
-    for (const [silent, peer] of [
-      [null, 0],
-      [0, 2],
-      [2, 0],
-    ] as const) {
+    // `peer` must get heartbeats, while the replies of `silent` never arrive.
+    for (const { peer, silent } of [
+      { peer: 0, silent: null },
+      { peer: 2, silent: 0 },
+      { peer: 0, silent: 2 },
+    ]) {
       const script = begin();
       const { name, me } = script;
       const { term } = await elect(script, (to) => (to === silent ? "hold" : "answer"));
@@ -167,8 +169,11 @@ const sendsHeartbeats: Rule = {
  */
 async function isSticky(begin: Begin): Promise<boolean> {
   const script = begin();
-  await append(script, 2);
-  return (await script.send(voteRequest(2, 3))).term === 2;
+  const leaderTerm = 2;
+  const candidate = 2;
+  await append(script, leaderTerm);
+  const reply = await script.send(voteRequest(candidate, leaderTerm + 1));
+  return reply.term === leaderTerm;
 }
 
 const stepsDownOnRequest: Rule = {
@@ -176,7 +181,8 @@ const stepsDownOnRequest: Rule = {
   place: "Figure 2, rules for all servers; §5.1",
   says: "A leader that sees a term above currentTerm adopts it, becomes a follower, and stops sending AppendEntries.",
   async play(begin) {
-    for (const kind of (await isSticky(begin)) ? ["heartbeat"] : ["heartbeat", "vote"]) {
+    const kinds = (await isSticky(begin)) ? ["heartbeat"] : ["heartbeat", "vote"];
+    for (const kind of kinds) {
       const script = begin();
       const term = (await elect(script, only(0, 2))).term + FAR_AHEAD;
       await script.send(kind === "vote" ? voteRequest(0, term) : appendRequest(script, term));
@@ -217,7 +223,7 @@ const adoptsTermOfReply: Rule = {
 
     const leader = begin();
     const followerTerm = (await elect(leader, only(0, 2))).term + FAR_AHEAD;
-    await leader.send(appendRequest(leader, followerTerm), 2);
+    await raiseTermOfPeer(leader, 2, followerTerm);
     const hasReply = await leader.until(ELECTION_LIMIT_MS, () =>
       leader.calls.some(({ reply }) => reply?.term === followerTerm),
     );
@@ -236,7 +242,7 @@ const timesOutAfterLeading: Rule = {
     // The election timer that the server set as a candidate runs out meanwhile.
     await script.sleep(ELECTION_LIMIT_MS);
     // Only a reply tells it of the newer term, because a request of the new leader would reset the timer.
-    await script.send(appendRequest(script, term), 2);
+    await raiseTermOfPeer(script, 2, term);
     const isDeposed = await script.until(ELECTION_LIMIT_MS, () => script.term >= term);
     script.require(isDeposed, `${script.name} has not adopted term ${term} from the replies of S2`);
     script.check(

@@ -291,9 +291,12 @@ const outdatedCandidate: Rule = {
       const outdated = voteRequest(0, term, [1]);
       const reply = await script.send(outdated);
       script.check(reply.term === term, `${name} answered a request of term ${term} with term ${reply.term}`);
-      if (next === "nobody else") return expectNoTimerReset(script, outdated, "RequestVotes that it refused");
-      const { isAccepted } = await script.send(voteRequest(2, term, OWN_LOG));
-      script.check(isAccepted, `${name} refused S2, although it had granted no vote in term ${term}`);
+      if (next === "a better candidate") {
+        const { isAccepted } = await script.send(voteRequest(2, term, OWN_LOG));
+        script.check(isAccepted, `${name} refused S2, although it had granted no vote in term ${term}`);
+      } else {
+        await expectNoTimerReset(script, outdated, "RequestVotes that it refused");
+      }
     }
   },
 };

@@ -2,7 +2,7 @@
 // sender. A log is written as the terms of its entries. The server under test has the peers S0 and S2, and `only` names
 // those that answer it. `script.followers` decides the fate of each call that it makes as a leader: "answer", "lose",
 // or "hold" the reply until `release`. A leader without a majority may step down, so tests check `isLeader` before
-// they give it commands.
+// `leader.start(count)`, which starts that many commands.
 import { checkStoredSnapshot, loadAndCompact, LONG_LOG, SNAPSHOT_INDEX, takeSnapshot } from "./compaction.js";
 import { elect, type Leadership, only } from "./leadership.js";
 import { indexOfSnapshot, repeat, termAt, type Terms } from "./messages.js";
@@ -11,7 +11,6 @@ import type { Rule } from "./rule.js";
 import type { Answer, Call, Fate, Script } from "./script.js";
 import {
   append,
-  appendRequest,
   expectApplied,
   expectAppliedAtMost,
   expectFollower,
@@ -24,6 +23,7 @@ import {
   load,
   loadTwin,
   newTerm,
+  raiseTermOfPeer,
   snapshotRequest,
 } from "./steps.js";
 
@@ -54,9 +54,12 @@ const installs: Rule = {
   place: "Figure 13, steps 7 and 8",
   says: "The follower discards its log and sends the snapshot to applyCh. Its log and the entries that it applies continue after lastIncludedIndex.",
   async play(begin) {
-    for (const own of [[], [1, 1]]) {
+    for (const { own, commit } of [
+      { own: [], commit: 0 },
+      { own: [1, 1], commit: 1 },
+    ]) {
       const script = begin();
-      await load(script, 1, own, { commit: own.length / 2 });
+      await load(script, 1, own, { commit });
       await install(script);
       await expectApplied(script, LOG, INSTALL_INDEX);
       await expectLog(script, COVERED);
@@ -133,7 +136,9 @@ const savesSnapshot: Rule = {
   async play(begin) {
     const script = begin();
     await load(script, 5, [1, 1]);
-    script.restart((await script.send(snapshotRequest(script, 5, LOG, INSTALL_INDEX))).disk);
+    const reply = await script.send(snapshotRequest(script, 5, LOG, INSTALL_INDEX));
+    // `reply.disk` is what the server had stored when it replied.
+    script.restart(reply.disk);
     checkStoredSnapshot(script, INSTALL_INDEX);
     await expectLog(script, COVERED);
     await expectToGoOn(script, INSTALL_INDEX);
@@ -211,11 +216,16 @@ const overtakesNoEntry: Rule = {
   async play(begin) {
     const log = repeat(1, 20);
     const batch = log.length / 2;
-    for (const delayMs of [null, 0, 5, 20]) {
+    // The snapshot arrives at the instant of the first apply, or after a delay in milliseconds.
+    for (const delay of ["first apply", 0, 5, 20] as const) {
       const script = begin();
       const firstApplied = new Promise<void>((resolve) => (script.server.onNextApply = resolve));
       await load(script, 1, log, { upTo: batch, commit: batch });
-      await (delayMs === null ? Promise.race([firstApplied, script.sleep(ELECTION_LIMIT_MS)]) : script.sleep(delayMs));
+      if (delay === "first apply") {
+        await Promise.race([firstApplied, script.sleep(ELECTION_LIMIT_MS)]);
+      } else {
+        await script.sleep(delay);
+      }
       await script.send(snapshotRequest(script, newTerm(script), log, log.length));
       await expectApplied(script, log, log.length);
     }
@@ -338,15 +348,22 @@ const ignoresOldSnapshotReply: Rule = {
     const script = begin();
     await sendFirstSnapshot(script, "lose");
     script.followers = only(0);
-    // S2 learns of a newer term first, so it refuses the next snapshot.
+
+    // S2 learns of a newer term first, so it refuses the next snapshot. That reply is held.
     const term = newTerm(script);
-    await script.send(appendRequest(script, term), 2);
-    script.followers = (peer, request) =>
-      peer === 0 ? "answer" : request?.rpc === "InstallSnapshot" ? "hold" : "lose";
+    await raiseTermOfPeer(script, 2, term);
+    script.followers = (peer, request) => {
+      if (peer === 0) return "answer";
+      return request?.rpc === "InstallSnapshot" ? "hold" : "lose";
+    };
     await script.until(ELECTION_LIMIT_MS, () => script.held.length > 0);
+
+    // The server is deposed, and elected again.
     script.followers = only();
     await append(script, term);
     const leader = await elect(script, only(0), LONG_LOG);
+
+    // The old refusal arrives, and S2 must still get the snapshot.
     await script.release(script.held);
     script.followers = only(0, 2);
     await leader.expectFollowersToApply(leader.start());

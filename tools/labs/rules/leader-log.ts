@@ -6,7 +6,7 @@
 // that many commands, and returns the index of the last. A leader without a majority may step down, so tests check
 // `isLeader` before they give it commands.
 import { APPLY_MS } from "./calibrate.js";
-import { elect, only } from "./leadership.js";
+import { elect, type Leadership, only } from "./leadership.js";
 import { type Entry, lastIndexOf, type Terms } from "./messages.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";
@@ -22,6 +22,9 @@ import {
   REACTION_MS,
   SEND_MS,
 } from "./steps.js";
+
+/** The followers that make a majority together with the leader. */
+const followersNeeded = (size: number): number => Math.floor(size / 2);
 
 /** Whether a call carries the entry at `index`. */
 function carries({ request }: Call, index: number): boolean {
@@ -100,7 +103,8 @@ const commitsAtMajority: Rule = {
   async play(begin) {
     for (const size of [3, 4, 5]) {
       const script = begin({ size });
-      const leader = await elect(script, only(...script.peers.slice(-Math.floor(size / 2))));
+      const followers = script.peers.slice(-followersNeeded(size));
+      const leader = await elect(script, only(...followers));
       await leader.expectCommit(leader.start());
       await leader.expectCommit(leader.start(3));
     }
@@ -117,7 +121,8 @@ const announcesCommit: Rule = {
     await leader.expectFollowersToApply(leader.start(2));
 
     const minority = begin({ size: 5 });
-    const index = (await elect(minority, only(0))).start();
+    const minorityLeader = await elect(minority, only(0));
+    const index = minorityLeader.start();
     await minority.sleep(APPLY_MS);
     const early = minority.calls.find(({ request }) => "leaderCommit" in request && request.leaderCommit >= index);
     minority.check(
@@ -154,7 +159,8 @@ const needsMajority: Rule = {
   async play(begin) {
     for (const size of [3, 4, 5]) {
       const script = begin({ size });
-      const leader = await elect(script, only(...script.peers.slice(0, Math.floor(size / 2) - 1)));
+      const followers = script.peers.slice(0, followersNeeded(size) - 1);
+      const leader = await elect(script, only(...followers));
       leader.start();
       await leader.expectNoEarlyCommit();
     }
@@ -185,15 +191,17 @@ const countsOnlyWhatWasSent: Rule = {
   place: "Figure 2, rules for leaders; §5.3",
   says: "After a success, matchIndex is the request's prevLogIndex plus the number of its entries. The log may have grown since it was sent.",
   async play(begin) {
-    for (const sent of [0, 1]) {
+    // The replies to one request are held while the log grows: to the leader's first, or to one with a later entry.
+    for (const heldRequest of ["first", "later"]) {
       const script = begin();
-      const leader = await elect(script, sent === 0 ? () => "hold" : only(0, 2));
-      if (sent > 0) {
+      const leader = await elect(script, heldRequest === "first" ? () => "hold" : only(0, 2));
+      if (heldRequest === "later") {
         await leader.expectCommit(leader.start());
         const index = leader.start();
         script.followers = (_, request) =>
           request?.rpc === "AppendEntries" && lastIndexOf(request) >= index ? "hold" : "answer";
       }
+
       const held = await holdFirstReplies(script);
       if (script.isLeader) leader.start(2);
       // The leader gets time to send the new entries, which are lost.
@@ -266,9 +274,9 @@ const survivesLateReplies: Rule = {
     // S2's replies arrive late: the oldest first, and after the leader has acted on it, the others in reverse order.
     const late = script.held;
     script.followers = only(0, 2);
-    await script.release(late.splice(0, 1));
+    await script.release(late.slice(0, 1));
     await script.sleep(APPLY_MS);
-    await script.release(late.toReversed());
+    await script.release(late.slice(1).toReversed());
     await leader.expectFollowersToApply(leader.start());
 
     // Both followers have empty logs, so all their late replies are refusals.
@@ -282,32 +290,41 @@ const survivesLateReplies: Rule = {
   },
 };
 
+/** Checks that the leader has applied nothing, unless a majority stores an entry that follows `oldLog`. */
+function checkOldEntriesWait(script: Script, leader: Leadership, oldLog: Terms): void {
+  const { appliedIndex } = script.server;
+  script.check(
+    appliedIndex === 0 || leader.majorityIndex > oldLog.length,
+    `${script.name} applied index ${appliedIndex}, although no entry of its term ${leader.term} has reached a majority`,
+  );
+}
+
 const commitsOwnTermOnly: Rule = {
   title: "a leader counts copies only for entries of its own term",
   place: "Figure 2, rules for leaders; §5.4.2, Figure 8",
   says: "commitIndex advances to N only if log[N].term is currentTerm. Older entries are committed together with such an entry.",
   async play(begin) {
     const own = [1, 2];
-    for (const hasNewEntry of [false, true]) {
-      const script = begin();
-      await load(script, 3, own);
-      if (hasNewEntry) await loadTwin(script, 0, own);
-      const leader = await elect(script, hasNewEntry ? (peer) => (peer === 0 ? "hold" : "lose") : only(0), own);
-      if (hasNewEntry) {
-        const held = await holdFirstReplies(script);
-        if (script.isLeader) leader.start();
-        await script.release(held);
-      } else {
-        await script.until(APPLY_MS, () => leader.majorityIndex >= own.length);
-      }
-      await script.sleep(APPLY_MS);
-      const { appliedIndex } = script.server;
-      script.check(
-        appliedIndex === 0 || leader.majorityIndex > own.length,
-        `${script.name} applied index ${appliedIndex}, although no entry of its term ${leader.term} has reached a majority`,
-      );
-      if (!hasNewEntry) await leader.expectCommit(leader.start());
-    }
+
+    // S0 receives the old entries, so a majority stores them. They are committed only together with a new one.
+    const first = begin();
+    await load(first, 3, own);
+    const leader = await elect(first, only(0), own);
+    await first.until(APPLY_MS, () => leader.majorityIndex >= own.length);
+    await first.sleep(APPLY_MS);
+    checkOldEntriesWait(first, leader, own);
+    await leader.expectCommit(leader.start());
+
+    // S0 confirms the old entries only after the leader has appended a new one, which reaches no follower.
+    const second = begin();
+    await load(second, 3, own);
+    await loadTwin(second, 0, own);
+    const lonely = await elect(second, (peer) => (peer === 0 ? "hold" : "lose"), own);
+    const held = await holdFirstReplies(second);
+    if (second.isLeader) lonely.start();
+    await second.release(held);
+    await second.sleep(APPLY_MS);
+    checkOldEntriesWait(second, lonely, own);
   },
 };
 

@@ -100,6 +100,11 @@ export async function loadTwin(script: Script, peer: number, log: Terms): Promis
   script.transcript.note(`S${peer} has the log ${describeLog(log)}`);
 }
 
+/** Sends a heartbeat of `term` to a peer's twin. The server under test learns of that term only from its replies. */
+export function raiseTermOfPeer(script: Script, peer: number, term: number): Promise<Answer> {
+  return script.send(appendRequest(script, term), peer);
+}
+
 /** Returns the first request for a vote in a term above `term`. */
 export function voteRequestAfter(script: Script, term: number, firstCall = 0): Call<RequestVote> | undefined {
   const isNewer = ({ request }: Call): boolean => request.rpc === "RequestVote" && request.term > term;
@@ -240,7 +245,8 @@ export function checkOrder(
     if (msg.type === "snapshot") {
       // A server may begin with its stored snapshot, although the service has restored that already.
       const isStored = msg === server.applied[0] && index === position;
-      if (!(index > position || isStored)) {
+      const isInOrder = index > position || isStored;
+      if (!isInOrder) {
         throw new RuleViolation(`${name} applied a snapshot at index ${index} after index ${position}`, orderRule);
       }
       script.check(

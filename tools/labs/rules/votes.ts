@@ -175,7 +175,9 @@ async function expectLastingRefusal(script: Script, rival: number, term: number,
   await expectRefusal(script, rival, term, chosen);
   const { callCount } = script.server;
   script.preVotes = "lose";
-  await script.until(ELECTION_LIMIT_MS, () => script.server.callCount > callCount);
+  // A follower makes no calls until it times out.
+  const hasTimedOut = (): boolean => script.server.callCount > callCount;
+  await script.until(ELECTION_LIMIT_MS, hasTimedOut);
   if (script.term === term) await expectRefusal(script, rival, term, chosen);
 }
 

@@ -24,6 +24,9 @@ import { GENEROUS_MS, holdsWithin, startTask } from "./waiting.js";
 /** The names of the groups that the tests call 0, 1 and 2. */
 export const GROUPS = ["100", "101", "102"];
 
+/** The value of maxRaftState that turns snapshots off. */
+const NO_SNAPSHOTS = -1;
+
 /** A clerk of the configuration service under test. The configurations that it returns are checked. */
 export class CtrlerClerk {
   readonly #clerk: ConfigClerk;
@@ -70,7 +73,9 @@ export class CtrlerCluster {
     const advice = 'If your Raft is unfinished, import makeRaft from "kvraft/labs" in configsrv.ts and shardsrv.ts.';
     this.groups = new Groups(lab, shardOfKey2023, advice);
     const { startConfigServer } = lab.subject.solutions;
-    this.groups.create(CONFIG_STORE, ({ group: _group, ...options }) => startConfigServer(options), -1);
+    // Unlike a shard server, a configuration server is not told its group.
+    const startServer: StartServer = ({ group: _group, ...options }) => startConfigServer(options);
+    this.groups.create(CONFIG_STORE, startServer, NO_SNAPSHOTS);
   }
 
   /** Resolves once the service answers. */
@@ -129,11 +134,15 @@ export class ShardKVCluster {
     for (const name of GROUPS) this.groups.create(name, this.#startServer, maxRaftState);
     this.admin = ctrlers.makeClerk();
     this.clerk = this.makeClerk();
+    this.#mover = this.#startMover();
+  }
 
+  /** Runs the solution's mover, if it has one, in the background. */
+  #startMover(): Mover | undefined {
     const client = this.groups.makeClient();
-    const mover = lab.subject.solutions.makeMover?.(this.#optionsOf(client));
-    if (mover) void lab.spawn(() => client.whileAlive(mover.run()));
-    this.#mover = mover;
+    const mover = this.#lab.subject.solutions.makeMover?.(this.#optionsOf(client));
+    if (mover) void this.#lab.spawn(() => client.whileAlive(mover.run()));
+    return mover;
   }
 
   /** A server gets a new client at each start, so that a server which is shut down can call no other group. */
@@ -191,7 +200,7 @@ export class ShardKVCluster {
     this.groups.shutdown(...namesOf(groups));
   }
 
-  start(...groups: number[]): void {
+  restart(...groups: number[]): void {
     this.groups.start(...namesOf(groups));
   }
 
@@ -253,12 +262,12 @@ export class ShardKVCluster {
     }
   }
 
-  async readAll(): Promise<void> {
+  async checkAllKeys(): Promise<void> {
     check(this.values.size > 0, "the test has written no key");
     for (const key of this.values.keys()) await this.checkKey(key);
   }
 
-  async readAndAppend(length: number): Promise<void> {
+  async checkAndAppend(length: number): Promise<void> {
     for (const key of this.values.keys()) {
       await this.checkKey(key);
       await this.append(key, length);

@@ -216,7 +216,10 @@ suite2B.test("leader backs up quickly over incorrect follower logs (2B)", async 
   await cluster.one(randomCommand(lab.random), servers, true);
 });
 
-const COUNTED = 10;
+/** The RPCs are counted for this many commands. As in MIT's test, the first and the last are not checked. */
+const STARTED_COMMANDS = 12;
+/** The limit of MIT's test for those commands. */
+const MAX_AGREEMENT_RPCS = 42;
 
 /** RPCs that reached a handler of any server. */
 function rpcs(cluster: RaftCluster): number {
@@ -230,7 +233,7 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
   const { index: first, term, isLeader } = cluster.start(leader, 1);
   if (!isLeader) return null;
   const commands: number[] = [];
-  for (let i = 1; i < COUNTED + 2; i++) {
+  for (let i = 1; i < STARTED_COMMANDS; i++) {
     const command = randomCommand(lab.random);
     commands.push(command);
     const started = cluster.start(leader, command);
@@ -239,7 +242,8 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
       throw new LabError(`start() gave index ${started.index}, not ${first + i}`, "indices");
     }
   }
-  for (let i = 1; i < COUNTED + 1; i++) {
+
+  for (let i = 1; i < STARTED_COMMANDS - 1; i++) {
     const command = await cluster.wait(first + i, cluster.servers, term);
     if (command === null) return null;
     if (command !== commands[i - 1]) throw new LabError(`${command} at ${first + i}, expected ${commands[i - 1]}`);
@@ -259,11 +263,13 @@ suite2B.test("RPC counts aren't too high (2B)", async (lab) => {
     if (attempt > 0) await lab.sleep(PAUSE_BEFORE_RETRY_MS);
     const used = await rpcsOfAgreement(lab, cluster);
     if (used === null) continue;
-    // The limit is that of MIT's test.
-    const limit = (COUNTED + 1 + 3) * 3;
-    if (used > limit) {
-      throw new LabError(`${used} RPCs for ${COUNTED + 2} entries, expected at most ${limit}`, "thrifty");
+    if (used > MAX_AGREEMENT_RPCS) {
+      throw new LabError(
+        `${used} RPCs for ${STARTED_COMMANDS} entries, expected at most ${MAX_AGREEMENT_RPCS}`,
+        "thrifty",
+      );
     }
+
     const before = rpcs(cluster);
     await lab.sleep(ELECTION_MS);
     const idle = rpcs(cluster) - before;

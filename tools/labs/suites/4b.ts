@@ -33,7 +33,8 @@ async function checkHalfServed(lab: Lab, cluster: ShardKVCluster, makeClerk: () 
   const served = shardsOf(await cluster.admin.query(), GROUPS[0] as string);
   check(served.length === 5, `group 0 owns ${served.length} shards, expected 5`);
   const probes = [...cluster.values.keys()].map((key) => {
-    return { ...startTask(lab, () => cluster.checkKey(key, makeClerk())), key, shard: shardOfKey2023(key) };
+    const get = startTask(lab, () => cluster.checkKey(key, makeClerk()));
+    return { ...get, key, shard: shardOfKey2023(key) };
   });
   await checkServed(lab, probes, (shard) => served.includes(shard));
   return probes;
@@ -72,20 +73,20 @@ async function withAppenders(
     await lab.sleep(pauseMs);
   };
   await withClients(lab, cluster, append, schedule);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
 }
 
 test("static shards", { maxRaftState: -1 }, async (lab, cluster) => {
   await cluster.join(0);
   await cluster.join(1);
   await cluster.putAll(20);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
   await cluster.untilMoved();
   cluster.shutdown(1);
   const probes = await checkHalfServed(lab, cluster, () => cluster.makeClerk());
-  cluster.start(1);
+  cluster.restart(1);
   await Promise.all(probes.map(({ result }) => result));
-  await cluster.readAll();
+  await cluster.checkAllKeys();
 });
 
 test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
@@ -93,7 +94,7 @@ test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
   await cluster.untilMoved();
   await cluster.join(1);
   await cluster.putAll(20);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
   await cluster.untilMoved();
   // A second configuration service believes that group 0 owns every shard. It has groups of its own, so it leaves ours
   // alone.
@@ -112,57 +113,58 @@ test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
 test("join then leave", { maxRaftState: -1 }, async (lab, cluster) => {
   await cluster.join(0);
   await cluster.putAll(5);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
   await cluster.join(1);
-  await cluster.readAndAppend(5);
+  await cluster.checkAndAppend(5);
   await cluster.leave(0);
-  await cluster.readAndAppend(5);
+  await cluster.checkAndAppend(5);
   await lab.sleep(1000);
   cluster.shutdown(0);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
 });
 
 test("snapshots, join, and leave", { maxRaftState: 1000 }, async (lab, cluster) => {
   await cluster.join(0);
   await cluster.putAll(20, 30);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
   await cluster.join(1);
   await cluster.join(2);
   await cluster.leave(0);
-  await cluster.readAndAppend(20);
+  await cluster.checkAndAppend(20);
   await cluster.leave(1);
   await cluster.join(0);
-  await cluster.readAndAppend(20);
+  await cluster.checkAndAppend(20);
   await lab.sleep(1000);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
   await lab.sleep(1000);
   cluster.shutdown(0, 1, 2);
-  cluster.start(0, 1, 2);
-  await cluster.readAll();
+  cluster.restart(0, 1, 2);
+  await cluster.checkAllKeys();
 });
 
 test("servers miss configuration changes", { maxRaftState: 1000 }, async (lab, cluster) => {
   const groups = GROUPS.map((name) => cluster.groups.cluster(name));
+  const [firstServer, secondServer] = [0, 1];
   await cluster.join(0);
   await cluster.putAll(20);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
   await cluster.join(1);
-  for (const group of groups) group.shutdown(0);
+  for (const group of groups) group.shutdown(firstServer);
   await cluster.join(2);
   await cluster.leave(1);
   await cluster.leave(0);
-  await cluster.readAndAppend(20);
+  await cluster.checkAndAppend(20);
   await cluster.join(1);
-  await cluster.readAndAppend(20);
-  for (const group of groups) group.start(0);
-  await cluster.readAndAppend(20);
+  await cluster.checkAndAppend(20);
+  for (const group of groups) group.start(firstServer);
+  await cluster.checkAndAppend(20);
   await lab.sleep(2000);
-  for (const group of groups) group.shutdown(1);
+  for (const group of groups) group.shutdown(secondServer);
   await cluster.join(0);
   await cluster.leave(2);
-  await cluster.readAndAppend(20);
-  for (const group of groups) group.start(1);
-  await cluster.readAll();
+  await cluster.checkAndAppend(20);
+  for (const group of groups) group.start(secondServer);
+  await cluster.checkAllKeys();
 });
 
 test("concurrent puts and configuration changes", { maxRaftState: 100 }, async (lab, cluster) => {
@@ -181,7 +183,7 @@ test("concurrent puts and configuration changes", { maxRaftState: 100 }, async (
     cluster.shutdown(2);
     await cluster.leave(2);
     await lab.sleep(100);
-    cluster.start(0, 1, 2);
+    cluster.restart(0, 1, 2);
     await lab.sleep(100);
     await cluster.join(0);
     await cluster.leave(1);
@@ -207,7 +209,7 @@ test("more concurrent puts and configuration changes", { maxRaftState: -1 }, asy
     await lab.sleep(3000);
     cluster.shutdown(1, 2);
     await lab.sleep(1000);
-    cluster.start(1, 2);
+    cluster.restart(1, 2);
     await lab.sleep(2000);
   });
 });
@@ -222,7 +224,7 @@ test("concurrent configuration change and restart", { maxRaftState: 300 }, async
       await cluster.join(1);
       await pause();
       cluster.shutdown(0, 1, 2);
-      cluster.start(0, 1, 2);
+      cluster.restart(0, 1, 2);
       await pause();
       await cluster.leave(1);
       await cluster.leave(2);
@@ -240,10 +242,10 @@ test("unreliable 1", UNRELIABLE, async (_, cluster) => {
   await cluster.join(1);
   await cluster.join(2);
   await cluster.leave(0);
-  for (let i = 0; i < 2; i++) await cluster.readAndAppend(5);
+  for (let i = 0; i < 2; i++) await cluster.checkAndAppend(5);
   await cluster.join(0);
   await cluster.leave(1);
-  for (let i = 0; i < 2; i++) await cluster.readAll();
+  for (let i = 0; i < 2; i++) await cluster.checkAllKeys();
 });
 
 async function unreliableSchedule(lab: Lab, cluster: ShardKVCluster): Promise<void> {
@@ -309,6 +311,9 @@ suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
   await cluster.join(1);
   await cluster.join(2);
   for (let i = 0; i < 3; i++) await readSomeAfter(1000);
+
+  // The course's limit for each of three replicas: the 27 values that were not read, twice the 3 that were, and 6000
+  // bytes of slack.
   const limit = 3 * (27 * 1000 + 2 * 3 * 1000 + 6000);
   const total = GROUPS.flatMap((name) => cluster.groups.cluster(name).persisters)
     .map((persister) => persister.raftStateSize() + persister.snapshotSize())
@@ -316,7 +321,7 @@ suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
   const sizes = `the nine servers have persisted ${total} bytes (limit: ${limit})`;
   check(total <= limit, sizes, "deletesShards");
   lab.remark(sizes);
-  await cluster.readAll();
+  await cluster.checkAllKeys();
 });
 
 /** Reads, rewrites and rereads the keys of some shards. */
@@ -333,7 +338,8 @@ async function checkUsable(cluster: ShardKVCluster, shards: readonly number[], s
 test("unaffected shard access, challenge 2", UNRELIABLE, async (lab, cluster) => {
   await cluster.join(0);
   for (let i = 0; i < 10; i++) await cluster.put(String(i), "100");
-  const shards = shardsOf(await cluster.join(1), GROUPS.at(1) as string);
+  const config = await cluster.join(1);
+  const shards = shardsOf(config, GROUPS.at(1) as string);
   await lab.sleep(1000);
   await cluster.untilMoved();
   for (const key of cluster.values.keys()) if (shards.includes(shardOfKey2023(key))) await cluster.put(key, "101");
@@ -345,7 +351,8 @@ test("unaffected shard access, challenge 2", UNRELIABLE, async (lab, cluster) =>
 });
 
 test("partial migration shard access, challenge 2", UNRELIABLE, async (lab, cluster) => {
-  const shards = shardsOf(await cluster.join(0, 1, 2), GROUPS.at(2) as string);
+  const config = await cluster.join(0, 1, 2);
+  const shards = shardsOf(config, GROUPS.at(2) as string);
   await lab.sleep(1000);
   for (let i = 0; i < 10; i++) await cluster.put(String(i), "100");
   cluster.shutdown(0);

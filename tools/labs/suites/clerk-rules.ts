@@ -19,6 +19,10 @@ const CALL_TIMEOUT_MS = 20_000;
 const OUTAGE_MS = 2000;
 /** A new clerk needs up to this long to try the servers that it cannot reach, and then the one that it can. */
 const SEARCH_MS = 300;
+/** The pause between clerks whose requests should not all time out together. */
+const STAGGER_MS = 130;
+/** The value of maxRaftState that turns snapshots off. */
+const NO_SNAPSHOTS = -1;
 
 function linkOf(lab: Lab): ClerkLink {
   const link = new ClerkLink(lab.clock);
@@ -33,17 +37,38 @@ function expectReturn<T>(lab: Lab, what: string, call: Promise<T>): Promise<T> {
   return within(lab, CALL_TIMEOUT_MS, call, complain, "resends");
 }
 
-/** Adds the rules of a versioned clerk. `start` starts the store, and returns the function that makes its clerks. */
-export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkLink) => RecordedClerk): void {
-  interface Scene {
-    readonly lab: Lab;
-    readonly link: ClerkLink;
-    readonly clerk: RecordedClerk;
-    readonly other: RecordedClerk;
-  }
+// ---- the store with versioned puts
+
+/** A test's store, in which `clerk` has put "first" into the key "k". `link` controls that clerk's messages. */
+interface Scene {
+  readonly lab: Lab;
+  readonly link: ClerkLink;
+  readonly clerk: RecordedClerk;
+  /** A second clerk, whose messages all arrive. */
+  readonly other: RecordedClerk;
+}
+
+type MakeClerk = (link?: ClerkLink) => RecordedClerk;
+
+/** Puts "second" while messages are lost, runs `meanwhile`, and returns the result once they arrive again. */
+async function putDuring(
+  { lab, link, clerk }: Scene,
+  fate: "loseRequest" | "loseReply",
+  meanwhile: () => Promise<unknown>,
+): Promise<PutResult> {
+  link.script(fate);
+  const put = lab.spawn(() => clerk.put("k", "second", 1));
+  await lab.sleep(OUTAGE_MS);
+  await meanwhile();
+  link.script("deliver");
+  return await expectReturn(lab, "put(k)", put);
+}
+
+/** Adds the rules of a versioned clerk. Each test calls `startStore` for a store of its own. */
+export function versionedRules(suite: Suite, startStore: (lab: Lab) => MakeClerk): void {
   const rule = (title: string, body: (scene: Scene) => Promise<void>): void =>
     suite.test(`rule: ${title} (${suite.part})`, async (lab) => {
-      const makeClerk = start(lab);
+      const makeClerk = startStore(lab);
       const link = linkOf(lab);
       const clerk = makeClerk(link);
       // A clerk that has not found the leader yet may have to resend its first put.
@@ -52,26 +77,13 @@ export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkL
       await body({ lab, link, clerk, other: makeClerk() });
     });
 
-  /** Puts "second" while messages are lost, runs `meanwhile`, and returns the result once they arrive again. */
-  const putDuring = async (
-    { lab, link, clerk }: Scene,
-    fate: "loseRequest" | "loseReply",
-    meanwhile: () => Promise<unknown>,
-  ): Promise<PutResult> => {
-    link.script(fate);
-    const put = lab.spawn(() => clerk.put("k", "second", 1));
-    await lab.sleep(OUTAGE_MS);
-    await meanwhile();
-    link.script("deliver");
-    return await expectReturn(lab, "put(k)", put);
-  };
-
   rule("a get is resent until a server replies", async ({ lab, link, clerk }) => {
     link.script("loseRequest");
     const get = lab.spawn(() => clerk.get("k"));
     await lab.sleep(OUTAGE_MS);
     link.script("deliver");
     const { err, version } = await expectReturn(lab, "get(k)", get);
+    // Only a server knows the version, so any other result comes from a clerk that has given up.
     if (version !== 1) throw new LabError(`get(k) returned ${err}, although no server had replied`, "resends");
   });
 
@@ -186,9 +198,15 @@ async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | 
   const fillIndexes = (): Promise<unknown> => expectReturn(lab, "an append", appendEach(rivalKeys, majority));
   const keys = Array.from({ length: 5 }, (_, i) => `${order}-${i}`);
 
-  if (order === "after") await fillIndexes();
-  const appends = lab.spawn(() => appendEach(keys, minority));
-  await (order === "after" ? lab.sleep(SEARCH_MS) : fillIndexes());
+  let appends: Promise<unknown>;
+  if (order === "before") {
+    appends = lab.spawn(() => appendEach(keys, minority));
+    await fillIndexes();
+  } else {
+    await fillIndexes();
+    appends = lab.spawn(() => appendEach(keys, minority));
+    await lab.sleep(SEARCH_MS);
+  }
   cluster.connectAll();
   await lab.sleep(OUTAGE_MS);
   cluster.connectClerks();
@@ -227,18 +245,18 @@ export async function plainCalls(lab: Lab): Promise<void> {
   await expect("a", "4", "put replaces the value");
 }
 
-/** Adds the rules of 3A. The -1 in each is maxRaftState, and turns snapshots off. */
+/** Adds the rules of 3A. */
 export function sessionRules(suite: Suite): void {
-  storeRule(suite, "two clerks are not taken for each other", -1, async ({ lab, cluster, expect }) => {
+  storeRule(suite, "two clerks are not taken for each other", NO_SNAPSHOTS, async ({ lab, cluster, expect }) => {
     for (const text of ["b", "c"]) await expectReturn(lab, "append(k)", cluster.makeClerk().append("k", text));
     await expect("abc", 'two new clerks appended "b" and "c"');
   });
 
-  storeRule(suite, "a resent append takes effect once", -1, (store) =>
+  storeRule(suite, "a resent append takes effect once", NO_SNAPSHOTS, (store) =>
     appendInDoubt(store, "because its replies were lost", () => Promise.resolve()),
   );
 
-  storeRule(suite, "a new leader knows the appends that took effect", -1, (store) =>
+  storeRule(suite, "a new leader knows the appends that took effect", NO_SNAPSHOTS, (store) =>
     appendInDoubt(store, "to a new leader", async () => {
       const { majority, minority } = store.cluster.makePartition();
       store.cluster.partition(majority, minority);
@@ -247,22 +265,27 @@ export function sessionRules(suite: Suite): void {
     }),
   );
 
-  storeRule(suite, "restarted servers know the appends that took effect", -1, (store) =>
+  storeRule(suite, "restarted servers know the appends that took effect", NO_SNAPSHOTS, (store) =>
     appendInDoubt(store, "after all servers had restarted", () => restartAll(store)),
   );
 
-  storeRule(suite, "a late copy of an earlier request has no effect", -1, async ({ lab, link, clerk, expect }) => {
-    // Record the next request, so that it can be delivered again.
-    link.script("deliver");
-    await expectReturn(lab, "put(k)", clerk.put("k", "b"));
-    const deliverCopies = link.copies();
-    await expectReturn(lab, "put(k)", clerk.put("k", "c"));
-    deliverCopies();
-    await lab.sleep(OUTAGE_MS);
-    await expect("c", 'put(k, "b"), put(k, "c") and a late copy of the first');
-  });
+  storeRule(
+    suite,
+    "a late copy of an earlier request has no effect",
+    NO_SNAPSHOTS,
+    async ({ lab, link, clerk, expect }) => {
+      // Record the next request, so that it can be delivered again.
+      link.script("deliver");
+      await expectReturn(lab, "put(k)", clerk.put("k", "b"));
+      const deliverCopies = link.copies();
+      await expectReturn(lab, "put(k)", clerk.put("k", "c"));
+      deliverCopies();
+      await lab.sleep(OUTAGE_MS);
+      await expect("c", 'put(k, "b"), put(k, "c") and a late copy of the first');
+    },
+  );
 
-  storeRule(suite, "a deposed leader does not confirm a lost append", -1, async ({ lab, cluster, clerk }) => {
+  storeRule(suite, "a deposed leader does not confirm a lost append", NO_SNAPSHOTS, async ({ lab, cluster, clerk }) => {
     const { majority, minority } = cluster.makePartition();
     cluster.partition(majority, minority);
     // A server may give up on a request after a while. With several clerks, one is still waiting when the partition
@@ -273,7 +296,7 @@ export function sessionRules(suite: Suite): void {
         key,
         lab.spawn(() => cluster.makeClerk(minority).append(key, "b")),
       );
-      await lab.sleep(130);
+      await lab.sleep(STAGGER_MS);
     }
     // These commands take the indexes at which the old leader has put the appends and their repetitions.
     const writer = cluster.makeClerk(majority);
@@ -290,7 +313,7 @@ export function sessionRules(suite: Suite): void {
     }
   });
 
-  storeRule(suite, "another clerk's entry does not confirm a request", -1, async (store) => {
+  storeRule(suite, "another clerk's entry does not confirm a request", NO_SNAPSHOTS, async (store) => {
     // Some leaders step down soon without a majority, so they accept only the early requests.
     await contestIndexes(store, "before");
     // Some handlers give up soon, so only the late requests still wait when the partition heals.
@@ -314,7 +337,8 @@ export function snapshotRules(suite: Suite, maxRaftState: number): void {
     await fillLog(store, maxRaftState);
     await restartAll(store);
     await expect("ab", 'append(k, "b"), a snapshot and a restart of all servers', "linearizable");
-    link.copies()();
+    const deliverCopies = link.copies();
+    deliverCopies();
     await lab.sleep(OUTAGE_MS);
     await expect("ab", 'append(k, "b"), a snapshot, a restart of all servers and a late copy of the append');
   });

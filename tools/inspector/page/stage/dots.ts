@@ -30,14 +30,14 @@ export class Dots {
     this.#press = press;
   }
 
-  show({ event, ms, speed, take }: Moment, places: Places): void {
-    const { run } = take.loaded;
+  show({ event, ms, speed, recording }: Moment, places: Places): void {
+    const { run } = recording.loaded;
     const { messages } = run;
     const crossMs = Math.min(CROSS_MS * speed, MOST_CROSS_MS);
     const sentAt = (place: number): number => run.timeAt(messages[place]!.sent);
-    const first = bisect(0, messages.length, (place) => sentAt(place) >= ms - take.longestMs - crossMs);
+    const first = bisect(0, messages.length, (place) => sentAt(place) >= ms - recording.longestMs - crossMs);
     // A sharded run has few messages, and their labels tell its story.
-    const isSharded = take.plan.sharding !== undefined;
+    const isSharded = recording.plan.sharding !== undefined;
     const scale = isSharded ? 1 : places.scale;
     // Shard groups have no links to cut.
     const lostAt = isSharded ? 0.5 : LOST_AT;
@@ -46,7 +46,7 @@ export class Dots {
       const message = messages[place] as Message;
       const sinceMs = ms - sentAt(place);
       const end = message.ends[0];
-      const tookMs = end === undefined ? take.longestMs : run.timeAt(end) - sentAt(place);
+      const tookMs = end === undefined ? recording.longestMs : run.timeAt(end) - sentAt(place);
       const goneMs = tookMs / 2 + LOST_AFTER_MS;
       const isGone = message.isLost && sinceMs > goneMs;
       if (sinceMs > (message.isLost ? goneMs + crossMs : tookMs)) continue;
@@ -54,7 +54,7 @@ export class Dots {
       if (isSharded && !message.isLost && end !== undefined && end <= event) continue;
       const part = message.isLost ? lostAt * Math.min(1, sinceMs / goneMs) : sinceMs / Math.max(tookMs, 1e-3);
       const { x, y } = places.between(message.from, message.to, isSharded ? CROWDED + part * (1 - 2 * CROWDED) : part);
-      const dot = this.#shown.get(message) ?? this.#make(message, take);
+      const dot = this.#shown.get(message) ?? this.#make(message, recording);
       seen.add(message);
       dot.setAttribute("transform", `translate(${x.toFixed(1)} ${y.toFixed(1)}) scale(${scale})`);
       dot.classList.toggle("lost", isGone || (isSharded && message.isLost));
@@ -67,8 +67,8 @@ export class Dots {
     }
   }
 
-  #make(message: Message, take: Moment["take"]): SVGGElement {
-    const { run } = take.loaded;
+  #make(message: Message, recording: Moment["recording"]): SVGGElement {
+    const { run } = recording.loaded;
     const name = classOf(run, message);
     const kind = `dot ${name} ${message.request === null ? "request" : "reply"}`;
     const dot = svg(

@@ -1,6 +1,6 @@
 // The lesson panel of the visualizer's animated view.
 
-import { momentsOf, type Lesson, type Step } from "../../lesson.js";
+import { requireStops, type Lesson, type Step } from "../../lesson.js";
 import { button, byId, el, fill } from "../dom.js";
 import type { Stop } from "./player.js";
 import type { Recording } from "./recording.js";
@@ -16,31 +16,31 @@ export class Guide {
   readonly #close: () => void;
   /** The index of the step that is shown or, during playback, of the next one. */
   #step = 0;
-  #isThere = false;
+  #isAtStop = false;
   #isAnswered = false;
 
-  constructor(lesson: Lesson, take: Recording, play: () => void, close: () => void) {
-    const { run } = take.loaded;
+  constructor(lesson: Lesson, recording: Recording, play: () => void, close: () => void) {
+    const { run } = recording.loaded;
     this.#lesson = lesson;
-    this.#stops = momentsOf(lesson, run).map((event) => ({ event, ms: run.timeAt(event) }));
+    this.#stops = requireStops(lesson, run).map((event) => ({ event, ms: run.timeAt(event) }));
     this.#play = play;
     this.#close = close;
     this.#draw();
   }
 
   /** Whether playback is at a stop, and the lesson is waiting for the user. */
-  get isThere(): boolean {
-    return this.#isThere;
+  get isAtStop(): boolean {
+    return this.#isAtStop;
   }
 
   get nextStop(): Stop | null {
-    return this.#isThere ? (this.#stops[this.#step + 1] ?? null) : (this.#stops[this.#step] ?? null);
+    return this.#isAtStop ? (this.#stops[this.#step + 1] ?? null) : (this.#stops[this.#step] ?? null);
   }
 
   /** Called when playback has reached the next stop. */
   arrive(): void {
-    if (this.#isThere) this.#step++;
-    this.#isThere = true;
+    if (this.#isAtStop) this.#step++;
+    this.#isAtStop = true;
     this.#isAnswered = false;
     this.#draw();
     // On a small screen the reader may have scrolled away from the picture or the caption.
@@ -52,11 +52,11 @@ export class Guide {
   follow(ms: number): void {
     // The tolerance allows for rounding errors in times.
     const passed = this.#stops.filter((stop) => stop.ms <= ms + 1e-6).length;
-    const isThere = this.#stops.some((stop) => Math.abs(stop.ms - ms) < 1e-6);
-    const step = Math.max(0, isThere ? passed - 1 : passed);
-    if (step === this.#step && isThere === this.#isThere) return;
+    const isAtStop = this.#stops.some((stop) => Math.abs(stop.ms - ms) < 1e-6);
+    const step = Math.max(0, isAtStop ? passed - 1 : passed);
+    if (step === this.#step && isAtStop === this.#isAtStop) return;
     this.#step = step;
-    this.#isThere = isThere;
+    this.#isAtStop = isAtStop;
     this.#isAnswered = false;
     this.#draw();
   }
@@ -75,7 +75,7 @@ export class Guide {
     fill(
       this.#box,
       el("h2", {}, title, el("span", { class: "place" }, place), el("button", close, "×")),
-      ...(step !== undefined && this.#isThere ? this.#stopped(step) : [this.#moving()]),
+      ...(step !== undefined && this.#isAtStop ? this.#stopped(step) : [this.#moving()]),
     );
   }
 

@@ -77,7 +77,7 @@ function contentOf(target: Target, moment: Moment): [title: string, choices: rea
       return [`S${from} and S${to}`, linkChoices(target.link, moment)];
     }
     case "message": {
-      const { run } = moment.take.loaded;
+      const { run } = moment.recording.loaded;
       const { message } = target;
       const title = `${actorName(message.from)} → ${actorName(message.to)}: ${messageGist(run, message)}`;
       return message.isLost ? [`${title}. It is lost.`, []] : [title, messageChoices(message)];
@@ -94,14 +94,14 @@ function linksAt(server: number, servers: number): Link[] {
   ]);
 }
 
-function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
+function serverChoices(server: number, { event, ms, recording }: Moment): Choice[] {
   // `watch` knows which links are cut and which servers are slow at any time.
-  const { plan, watch } = take;
+  const { plan, watch } = recording;
   const links = linksAt(server, plan.servers);
-  const isUp = take.loaded.states.at(event)[server]?.isUp === true;
+  const isUp = recording.loaded.states.at(event)[server]?.isUp === true;
   const isIsolated = links.every(([from, to]) => !watch.reaches(from, to, ms));
   const membership: Choice =
-    standingOf(take.loaded.states.at(event), server) === "outside"
+    standingOf(recording.loaded.states.at(event), server) === "outside"
       ? { text: "Add to the cluster", actions: [{ type: "addServer", server }] }
       : { text: "Remove from the cluster", actions: [{ type: "removeServer", server }] };
   const isolation: Choice = isIsolated
@@ -121,7 +121,7 @@ function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
   ];
 }
 
-function linkChoices([a, b]: readonly [number, number], { ms, take: { watch } }: Moment): Choice[] {
+function linkChoices([a, b]: readonly [number, number], { ms, recording: { watch } }: Moment): Choice[] {
   const ways: readonly Link[] = [
     [a, b],
     [b, a],

@@ -23,8 +23,8 @@ export class Panel {
   /** A fingerprint of what is on the screen, so that unchanged tables are not built again. */
   #shown = "";
 
-  show({ event, take }: Moment): void {
-    const { run, states } = take.loaded;
+  show({ event, recording }: Moment): void {
+    const { run, states } = recording.loaded;
     const servers = states.at(event);
     const columns = Math.max(3, Math.floor((this.#logs.clientWidth - NAME_WIDTH) / CELL_WIDTH));
     const shown = JSON.stringify([
@@ -37,7 +37,7 @@ export class Panel {
       Array.from({ length: columns }, (_, i) => Math.max(last - columns, 0) + 1 + i);
     const indices = endingAt(Math.max(...servers.map(({ lastIndex }) => lastIndex)));
     // Each shard group has its own log, so equal indexes in different rows are unrelated.
-    const isOneLog = take.plan.sharding === undefined;
+    const isOneLog = recording.plan.sharding === undefined;
     this.#logs.style.setProperty("--row", `${ROW_HEIGHTS[servers.length] ?? 40}px`);
     this.#logs.classList.toggle("many", servers.length > 3);
     fill(
@@ -46,10 +46,10 @@ export class Panel {
         ? el("tr", {}, el("th", {}), ...indices.map((index) => el("th", { scope: "col" }, String(index))))
         : null,
       ...servers.map((server, id) =>
-        rowOf(run, server, id, isOneLog ? indices : endingAt(server.lastIndex), take.plan),
+        rowOf(run, server, id, isOneLog ? indices : endingAt(server.lastIndex), recording.plan),
       ),
     );
-    this.#showStores(run, servers, take.plan);
+    this.#showStores(run, servers, recording.plan);
   }
 
   #showStores(run: Run, servers: readonly ServerState[], { sharding }: StagePlan): void {

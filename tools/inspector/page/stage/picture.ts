@@ -3,14 +3,14 @@
 
 import { RoleCode } from "../../../../sim/internal.js";
 import { byId } from "../dom.js";
-import type { Message } from "../run.js";
+import type { Message, Operation } from "../run.js";
 import { standingOf, type ServerState, type Standing } from "../state.js";
 import { termPaint } from "../theme.js";
 import { roleName } from "../format.js";
 import { Dots } from "./dots.js";
 import { showGroup } from "./group.js";
 import { clientBox, Places } from "./places.js";
-import { clientName } from "./story.js";
+import { clientName, isRead, unquote } from "./story.js";
 import { pressable, set, svg, write } from "./svg.js";
 import type { Moment, Recording } from "./recording.js";
 import { termSign, termText } from "./terms.js";
@@ -30,6 +30,9 @@ const FOLLOWER_LABELS: Readonly<Record<Standing, string>> = {
 };
 /** How long a reply stays visible beside its client. */
 const ANSWER_MS = 500;
+const MIN_ANSWER_MS = 60;
+/** Playback speeds below this one count as slow motion. */
+const SLOW_MOTION = 0.25;
 
 interface ServerFigure {
   readonly group: SVGGElement;
@@ -76,27 +79,28 @@ export class Picture {
    * Draws a moment. During a lesson the viewer sends no requests, so the viewer's client, the last one, is left out.
    */
   show(moment: Moment, isLesson: boolean): void {
-    const { take, event, ms } = moment;
+    const { recording, event, ms } = moment;
     const { clientWidth: width, clientHeight: height } = this.#svg;
-    const { clients, servers, sharding } = take.plan;
+    const { clients, servers, sharding } = recording.plan;
     const shown = [...clients.keys()].slice(0, isLesson ? -1 : undefined);
     const shape = `${width} ${height} ${servers} ${clients.length} ${shown.join()} ${sharding?.mover}`;
     if (shape !== this.#madeFor) {
       this.#madeFor = shape;
       this.#places = new Places(width, height, servers, shown, sharding !== undefined);
-      this.#makeFigures(take);
+      this.#makeFigures(recording);
     }
-    const states = take.loaded.states.at(event);
+
+    const states = recording.loaded.states.at(event);
     const standings = states.map((_, server) => standingOf(states, server));
     for (const [i, figure] of this.#servers.entries()) {
       if (sharding === undefined) {
         this.#updateServer(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
       } else {
-        showGroup(figure, i, states[i] as ServerState, take.loaded.run);
+        showGroup(figure, i, states[i] as ServerState, recording.loaded.run);
       }
     }
     for (const { group, link } of this.#links) {
-      this.#updateLink(group, link, take, ms);
+      this.#updateLink(group, link, recording, ms);
       group.style.display = link.some((server) => standings[server] === "outside") ? "none" : "";
     }
     for (const figure of this.#clients) this.#updateClient(figure, moment);
@@ -107,12 +111,11 @@ export class Picture {
     const places = this.#places;
     set(this.#svg, { viewBox: `0 0 ${places.width} ${places.height}` });
     this.#svg.classList.toggle("sharded", plan.sharding !== undefined);
-    const links = plan.sharding === undefined ? plan.servers : 0;
-    this.#links = Array.from({ length: links }, (_, a) => a).flatMap((a) =>
-      Array.from({ length: links - a - 1 }, (_, i) => this.#makeLink([a, a + i + 1])),
-    );
+    const pairs = plan.sharding === undefined ? pairsOf(plan.servers) : [];
+    this.#links = pairs.map((pair) => this.#makeLink(pair));
     this.#servers = places.servers.map((_, server) => this.#makeServer(server, plan.sharding !== undefined));
     this.#clients = [...places.clients.keys()].map((client) => this.#makeClient(client, clientName(plan, client)));
+
     // Shard groups have no links to each other, so the picture shows the routes of the clients instead.
     const routes = (plan.sharding === undefined ? [] : [...places.clients.values()]).flatMap((from) =>
       places.servers.map((to) => svg("line", { class: "route", x1: from.x, y1: from.y, x2: to.x, y2: to.y })),
@@ -165,33 +168,35 @@ export class Picture {
     server: number,
     state: ServerState,
     standing: Standing,
-    { ms, take }: Moment,
+    { ms, recording }: Moment,
   ): void {
     const { isPaused, isUp, role, term } = state;
-    const isSlow = take.watch.isSlow(server, ms);
-    const kind = !isUp ? "down" : isPaused ? "asleep" : roleName(role);
-    const voters = state.voters?.length ?? take.plan.servers;
+    // `watch` has observed what the record lacks: slowness, election timers and the state of links.
+    const isSlow = recording.watch.isSlow(server, ms);
+    const kind = activityOf(state);
+    const voters = state.voters?.length ?? recording.plan.servers;
     const isCampaigning = role === RoleCode.precandidate || role === RoleCode.candidate;
     const votes = isCampaigning && isUp ? `: ${state.votes.length} of ${voters} votes` : "";
     const label = `${kind === "follower" ? FOLLOWER_LABELS[standing] : kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
     set(figure.group, {
       class: `server ${kind} ${standing}`,
       style: `--paint: ${isUp ? termPaint(term) : "var(--dim)"}`,
-      "aria-label": `S${server}, ${label}, ${termText(take.plan, term)}`,
+      "aria-label": `S${server}, ${label}, ${termText(recording.plan, term)}`,
     });
+
     const { isNarrow, radius } = this.#places;
-    const text = termText(take.plan, term);
+    const text = termText(recording.plan, term);
     // A ballot's full label would need too small a font, so it is abbreviated.
-    const termLabel = isNarrow || text.length > "term 99".length ? termSign(take.plan, term) : text;
+    const termLabel = isNarrow || text.length > "term 99".length ? termSign(recording.plan, term) : text;
     write(figure.term, termLabel);
     // Shrink the label until it fits into the circle.
     set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / termLabel.length)) });
     write(figure.role, label);
-    const timeout =
-      isUp && !isPaused && role !== RoleCode.leader && standing === "voter"
-        ? take.watch.timeoutAt(server, ms)
-        : undefined;
-    const longest = take.plan.raft.electionTimeoutMaxMs ?? 1000;
+
+    // The ring around the server shows how much of its election timeout is left.
+    const mayCampaign = isUp && !isPaused && role !== RoleCode.leader && standing === "voter";
+    const timeout = mayCampaign ? recording.watch.timeoutAt(server, ms) : undefined;
+    const longest = recording.plan.raft.electionTimeoutMaxMs ?? 1000;
     const left = timeout === undefined ? 0 : Math.max(0, Math.min(1, (timeout.toMs - ms) / longest));
     set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });
   }
@@ -230,12 +235,8 @@ export class Picture {
   }
 
   #updateLink(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Recording, ms: number): void {
-    const there = watch.reaches(a, b, ms);
-    const back = watch.reaches(b, a, ms);
-    const kind = there && back ? "" : there ? "cut back" : back ? "cut there" : "cut both";
-    const words =
-      there && back ? "" : there ? `, S${b} cannot reach S${a}` : back ? `, S${a} cannot reach S${b}` : ", cut";
-    set(group, { class: `link ${kind}`, "aria-label": `Link between S${a} and S${b}${words}` });
+    const { cut, words } = describeLink(a, b, watch.reaches(a, b, ms), watch.reaches(b, a, ms));
+    set(group, { class: `link ${cut}`, "aria-label": `Link between S${a} and S${b}${words}` });
   }
 
   // ---- clients ------------------------------------------------------------------------------------------------------
@@ -255,29 +256,65 @@ export class Picture {
     return { client, group, asks };
   }
 
-  #updateClient({ asks, client, group }: ClientFigure, { ms, speed, take }: Moment): void {
-    const { run } = take.loaded;
-    const stays = Math.max(ANSWER_MS * Math.min(1, speed * 4), 60);
+  #updateClient({ asks, client, group }: ClientFigure, { ms, speed, recording }: Moment): void {
+    const { run } = recording.loaded;
     // In a record, client c has the number -1 - c.
     const operation = run.operations.findLast((each) => each.client === -1 - client && run.timeAt(each.invoked) <= ms);
     const returned = operation?.returned ?? null;
-    const endedMs = returned === null ? Infinity : run.timeAt(returned);
-    const isOpen = operation !== undefined && endedMs > ms;
-    const isFresh = operation !== undefined && !isOpen && ms - endedMs < stays;
-    set(group, {
-      class: `client ${isOpen ? "waits" : isFresh ? (operation.outcome === "ok" ? "has" : "has unsure") : ""}`,
-    });
-    if (operation === undefined || !(isOpen || isFresh)) return write(asks, "");
-    const { answer, argument, f, key, outcome } = operation;
-    const value = argument.replace(/^"(.*)"$/, "$1");
-    const isRead = f === "get" || f === "read";
-    const call = isRead ? key : f === "delete" ? `delete ${key}` : `${key}${f === "append" ? "+" : "="}${value}`;
-    const found = answer.replace(/^"(.*)"$/, "$1");
-    write(
-      asks,
-      shorten(isOpen ? `${call} ?` : outcome !== "ok" ? `${call} ✕` : isRead ? `${key} is ${found}` : `${call} ✓`),
-    );
+    const returnedMs = returned === null ? Infinity : run.timeAt(returned);
+
+    if (operation === undefined || ms - returnedMs >= answerVisibleMs(speed)) {
+      set(group, { class: "client " });
+      write(asks, "");
+    } else if (returnedMs > ms) {
+      set(group, { class: "client waits" });
+      write(asks, shorten(`${callText(operation)} ?`));
+    } else {
+      // The client has a result. Unless that is "ok", it cannot be sure whether the call took effect.
+      set(group, { class: operation.outcome === "ok" ? "client has" : "client has unsure" });
+      write(asks, shorten(resultText(operation)));
+    }
   }
+}
+
+/** Returns each pair of servers once, the lower number first. */
+function pairsOf(servers: number): [number, number][] {
+  const pairs: [number, number][] = [];
+  for (let a = 0; a < servers; a++) {
+    for (let b = a + 1; b < servers; b++) pairs.push([a, b]);
+  }
+  return pairs;
+}
+
+function activityOf({ isUp, isPaused, role }: ServerState): string {
+  if (!isUp) return "down";
+  return isPaused ? "asleep" : roleName(role);
+}
+
+/** Returns a link's CSS classes and the end of its label. The classes name the cut direction: "there" is a to b. */
+function describeLink(a: number, b: number, aReachesB: boolean, bReachesA: boolean): { cut: string; words: string } {
+  if (aReachesB && bReachesA) return { cut: "", words: "" };
+  if (aReachesB) return { cut: "cut back", words: `, S${b} cannot reach S${a}` };
+  if (bReachesA) return { cut: "cut there", words: `, S${a} cannot reach S${b}` };
+  return { cut: "cut both", words: ", cut" };
+}
+
+/** Returns the simulated time for which a reply stays visible. It shrinks in slow motion, where it would last long. */
+function answerVisibleMs(speed: number): number {
+  return Math.max(ANSWER_MS * Math.min(1, speed / SLOW_MOTION), MIN_ANSWER_MS);
+}
+
+function callText(operation: Operation): string {
+  const { argument, f, key } = operation;
+  if (isRead(operation)) return key;
+  if (f === "delete") return `delete ${key}`;
+  return `${key}${f === "append" ? "+" : "="}${unquote(argument)}`;
+}
+
+function resultText(operation: Operation): string {
+  if (operation.outcome !== "ok") return `${callText(operation)} ✕`;
+  if (isRead(operation)) return `${operation.key} is ${unquote(operation.answer)}`;
+  return `${callText(operation)} ✓`;
 }
 
 const fontSize = (px: number): string => `font-size: ${px.toFixed(1)}px`;

@@ -1,4 +1,4 @@
-// Keeps the recording (`take`) of the visualizer's animated view up to date. The view never shows a live simulation: it
+// Keeps the recording of the visualizer's animated view up to date. The view never shows a live simulation: it
 // plays a recording, which is made again when the user intervenes, for example by crashing a server.
 
 import type { Action, Intervention } from "../../../sweep/index.js";
@@ -18,10 +18,10 @@ const LEFT_SECONDS = 10;
  */
 export class PlaySession {
   source: Source;
-  take: Recording | null = null;
+  recording: Recording | null = null;
   interventions: readonly Intervention[] = [];
   /** Called with each new recording. */
-  readonly #onTake: (take: Recording) => void;
+  readonly #onTake: (recording: Recording) => void;
   /** The undo stack: the list of interventions before each change. */
   readonly #earlier: (readonly Intervention[])[] = [];
   #lengthMs = FIRST_MS;
@@ -29,7 +29,7 @@ export class PlaySession {
   #asked = 0;
   #isExtending = false;
 
-  constructor(source: Source, onTake: (take: Recording) => void) {
+  constructor(source: Source, onTake: (recording: Recording) => void) {
     this.source = source;
     this.#onTake = onTake;
   }
@@ -45,14 +45,14 @@ export class PlaySession {
 
   /** Applies actions right after an event, and discards the user's later interventions. */
   async act(event: number, actions: readonly Action[]): Promise<void> {
-    const seq = this.take?.loaded.run.seq[event] ?? 0;
+    const seq = this.recording?.loaded.run.seq[event] ?? 0;
     const before = this.interventions.filter((each) => each.seq <= seq);
     await this.#change([...before, ...actions.map((action) => ({ seq, action }))]);
   }
 
   /** Changes the outcome of a message that is in flight at an event. */
   async divert(event: number, sent: number, action: Action): Promise<void> {
-    const seqs = this.take?.loaded.run.seq;
+    const seqs = this.recording?.loaded.run.seq;
     const now = seqs?.[event] ?? 0;
     const seq = seqs?.[sent] ?? 0;
     // Dropping or duplicating a message adds an event, so the sequence numbers of later interventions rise by one.
@@ -96,10 +96,10 @@ export class PlaySession {
     const asked = ++this.#asked;
     const plan = planOf(this.source, this.#lengthMs, interventions);
     this.interventions = interventions;
-    const take = await Recording.record(plan, titleOf(this.source));
+    const recording = await Recording.record(plan, titleOf(this.source));
     if (asked !== this.#asked) return;
-    this.take = take;
-    this.#onTake(take);
+    this.recording = recording;
+    this.#onTake(recording);
   }
 }
 

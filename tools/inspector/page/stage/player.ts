@@ -43,8 +43,8 @@ export class Player {
     return this.#stillness.matches;
   }
 
-  eventIn(take: Recording): number {
-    return this.#event ?? take.loaded.run.eventAt(this.ms);
+  eventIn(recording: Recording): number {
+    return this.#event ?? recording.loaded.run.eventAt(this.ms);
   }
 
   goTo(ms: number, event: number | null = null): void {
@@ -62,9 +62,9 @@ export class Player {
   }
 
   /** Moves to the next or previous narrated event. Returns false if there is none. */
-  step(take: Recording, direction: 1 | -1): boolean {
-    const now = this.eventIn(take);
-    const { story } = take;
+  step(recording: Recording, direction: 1 | -1): boolean {
+    const now = this.eventIn(recording);
+    const { story } = recording;
     const to = direction > 0 ? story.find(({ event }) => event > now) : story.findLast(({ event }) => event < now);
     if (to === undefined) return false;
     this.goTo(to.ms, to.event);
@@ -72,7 +72,7 @@ export class Player {
   }
 
   /** Advances playback by one animation frame. */
-  frame(take: Recording, nowMs: number): void {
+  frame(recording: Recording, nowMs: number): void {
     const sinceMs = Math.min(LONGEST_FRAME_MS, nowMs - this.#last);
     this.#last = nowMs;
     if (!this.isPlaying) return;
@@ -82,10 +82,10 @@ export class Player {
       this.#stillMs += sinceMs;
       if (this.#stillMs < STILL_MS) return;
       this.#stillMs = 0;
-      if (!this.step(take, 1)) this.isPlaying = false;
+      if (!this.step(recording, 1)) this.isPlaying = false;
     } else {
       // `chaosMs` is the length of the part of the run that the view plays.
-      this.goTo(Math.min(take.plan.chaosMs, this.ms + sinceMs * this.speed));
+      this.goTo(Math.min(recording.plan.chaosMs, this.ms + sinceMs * this.speed));
     }
     if (stop === null || stop.ms < before || this.ms < stop.ms) return;
     this.goTo(stop.ms, stop.event);

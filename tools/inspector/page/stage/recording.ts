@@ -1,5 +1,5 @@
 // The recording that the visualizer's animated view plays: a plan that has been simulated in the browser ahead of
-// playback. The view's code calls such a recording a `take`.
+// playback.
 
 import { checkLinearizable, type HistoryEvent } from "../../../../sim/internal.js";
 import type { Outcome } from "../../../sweep/index.js";
@@ -23,7 +23,7 @@ export interface Verdict {
 
 /** The moment that is shown. */
 export interface Moment {
-  readonly take: Recording;
+  readonly recording: Recording;
   readonly ms: number;
   /** The last event that has happened. */
   readonly event: number;

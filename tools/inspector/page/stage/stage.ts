@@ -50,7 +50,7 @@ export class Stage {
   #addressTimer = 0;
 
   /** `toTimeline` is called to show the same moment in the timeline view. */
-  constructor(lessons: Lessons, toTimeline: (take: Recording, event: number) => void) {
+  constructor(lessons: Lessons, toTimeline: (recording: Recording, event: number) => void) {
     this.#lessons = lessons;
     this.#session = new PlaySession(FIRST_SOURCE, () => {
       this.#player.forgetEvent();
@@ -65,7 +65,7 @@ export class Stage {
     });
     listenToAsks(
       (ask) => void this.#act([ask], null),
-      () => this.#session.take?.plan.clients.length ?? 0,
+      () => this.#session.recording?.plan.clients.length ?? 0,
     );
     this.#player.nextStop = () => this.#guide?.nextStop ?? null;
     this.#player.onStop = () => this.#guide?.arrive();
@@ -73,7 +73,7 @@ export class Stage {
       const moment = this.#moment();
       if (moment === null) return;
       this.#pause();
-      toTimeline(moment.take, moment.event);
+      toTimeline(moment.recording, moment.event);
     });
     showLegend(byId("stage-legend"));
     requestAnimationFrame(this.#frame);
@@ -96,20 +96,21 @@ export class Stage {
     this.#leaveLesson();
     this.#player.isPlaying = false;
     await this.#session.open(source, interventions, ms ?? 0);
-    const take = this.#session.take as Recording;
-    const first = take.story.find(({ text }) => text.includes("asks for votes"))?.ms ?? 0;
-    this.#player.goTo(ms ?? (source.type === "endless" ? first - BEFORE_MS : 0));
-    if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, take);
+    const recording = this.#session.recording as Recording;
+    const defaultMs = source.type === "endless" ? firstElectionMs(recording) - BEFORE_MS : 0;
+    this.#player.goTo(ms ?? defaultMs);
+
+    if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, recording);
     this.#showSource(source);
     // Stay paused if the link names a moment, or if the lesson begins with a stop.
-    if (ms === null && this.#guide?.isThere !== true) this.#play();
+    if (ms === null && this.#guide?.isAtStop !== true) this.#play();
     this.#refresh();
   }
 
   /** Shows an event of a run. If that is not the current recording, the run's plan is simulated first. */
   async showEvent(loaded: Loaded, plan: Plan, event: number): Promise<void> {
     const ms = loaded.run.timeAt(event);
-    if (loaded !== this.#session.take?.loaded) {
+    if (loaded !== this.#session.recording?.loaded) {
       const { interventions } = plan;
       return this.open({ source: { type: "plan", plan }, interventions, ms });
     }
@@ -117,12 +118,12 @@ export class Stage {
     this.#afterJump();
   }
 
-  #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], take: Recording): void {
+  #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], recording: Recording): void {
     const end = (): void => {
       this.#leaveLesson();
       this.#openLessons();
     };
-    this.#guide = new Guide(lesson, take, () => this.#play(), end);
+    this.#guide = new Guide(lesson, recording, () => this.#play(), end);
     this.#guide.follow(this.#player.ms);
   }
 
@@ -139,13 +140,15 @@ export class Stage {
   }
 
   #showSource(source: Source): void {
-    const { engine = "raft", members, servers } = (this.#session.take as Recording).plan;
+    const { engine = "raft", members, servers } = (this.#session.recording as Recording).plan;
     (byId("stage-engine") as HTMLSelectElement).value = engine;
     const size = byId("stage-size") as HTMLSelectElement;
     const shown = members === undefined ? String(servers) : `${members.first} of ${servers}`;
     fill(size, ...[...new Set([...SIZES, shown])].map((value) => el("option", { value }, `${value} servers`)));
     size.value = shown;
-    document.title = `${source.type === "lesson" ? source.lesson.title : engine === "raft" ? "Raft" : "Multi-Paxos"} · kvraft`;
+
+    const algorithm = engine === "raft" ? "Raft" : "Multi-Paxos";
+    document.title = `${source.type === "lesson" ? source.lesson.title : algorithm} · kvraft`;
   }
 
   // ---- what people do -----------------------------------------------------------------------------------------------
@@ -174,15 +177,15 @@ export class Stage {
   #healAll(): void {
     const moment = this.#moment();
     if (moment === null) return;
-    const { ms, take } = moment;
-    const servers = Array.from({ length: take.plan.servers }, (_, server) => server);
-    const states = take.loaded.states.at(moment.event);
+    const { ms, recording } = moment;
+    const servers = Array.from({ length: recording.plan.servers }, (_, server) => server);
+    const states = recording.loaded.states.at(moment.event);
     const links = servers.flatMap((from) => servers.map((to): Link => [from, to]));
-    const cut = links.filter(([from, to]) => !take.watch.reaches(from, to, ms));
+    const cut = links.filter(([from, to]) => !recording.watch.reaches(from, to, ms));
     const actions: Action[] = cut.length > 0 ? [{ type: "heal", links: cut }] : [];
     for (const server of servers) {
       if (states[server]?.isUp !== true) actions.push({ type: "restart", server });
-      if (take.watch.isSlow(server, ms)) actions.push({ type: "slow", server, byMs: 0 });
+      if (recording.watch.isSlow(server, ms)) actions.push({ type: "slow", server, byMs: 0 });
     }
     if (actions.length === 0) say("All is well already.");
     void this.#act(actions, null);
@@ -214,6 +217,7 @@ export class Stage {
         action("?", "this page", () => this.#help.showModal()),
       ],
     ]);
+
     const engine = byId("stage-engine") as HTMLSelectElement;
     engine.addEventListener("change", () => this.#openScenario({ engine: engine.value as Endless["engine"] }));
     const size = byId("stage-size") as HTMLSelectElement;
@@ -254,7 +258,7 @@ export class Stage {
   #explain(): void {
     const moment = this.#moment();
     if (moment === null) return;
-    const { long, short } = moment.take.verdictAt(moment.ms);
+    const { long, short } = moment.recording.verdictAt(moment.ms);
     const dialog = byId("stage-verdict-text") as HTMLDialogElement;
     const how =
       "Everything that clients have asked and been told so far was judged: an order must exist in which one single " +
@@ -302,9 +306,9 @@ export class Stage {
   }
 
   #step(direction: 1 | -1): void {
-    const { take } = this.#session;
-    if (take === null) return;
-    if (!this.#player.step(take, direction)) say(direction > 0 ? "Nothing more happens." : "This is the start.");
+    const { recording } = this.#session;
+    if (recording === null) return;
+    if (!this.#player.step(recording, direction)) say(direction > 0 ? "Nothing more happens." : "This is the start.");
     this.#afterJump();
   }
 
@@ -335,31 +339,34 @@ export class Stage {
   }
 
   #moment(): Moment | null {
-    const { take } = this.#session;
+    const { recording } = this.#session;
     const { ms, speed } = this.#player;
-    return take && { take, ms, speed, event: this.#player.eventIn(take) };
+    return recording && { recording, ms, speed, event: this.#player.eventIn(recording) };
   }
 
   readonly #frame = (nowMs: number): void => {
     requestAnimationFrame(this.#frame);
-    const { take } = this.#session;
-    if (take === null || this.#root.hidden) return;
-    const { isPlaying } = this.#player;
-    this.#player.frame(take, nowMs);
-    if (!isPlaying && !this.#needsRedraw) return;
+    const { recording } = this.#session;
+    if (recording === null || this.#root.hidden) return;
+    const wasPlaying = this.#player.isPlaying;
+    this.#player.frame(recording, nowMs);
+    if (!wasPlaying && !this.#needsRedraw) return;
+
     this.#needsRedraw = false;
-    if (isPlaying && !this.#player.isPlaying) this.#refresh();
+    // The player may have paused by itself, as it does at a lesson's stop.
+    if (wasPlaying && !this.#player.isPlaying) this.#refresh();
     void this.#session.keepGoing(this.#player.ms, this.#player.speed);
     this.#draw(this.#moment() as Moment, nowMs);
   };
 
   #draw(moment: Moment, nowMs: number): void {
-    const { ms, speed, take } = moment;
+    const { ms, speed, recording } = moment;
     const { isPlaying } = this.#player;
     this.#picture.show(moment, this.#guide !== null);
     this.#panel.show(moment);
     this.#narrate(moment, nowMs);
-    this.#scrubber.max = String(Math.ceil(take.plan.chaosMs));
+
+    this.#scrubber.max = String(Math.ceil(recording.plan.chaosMs));
     this.#scrubber.value = String(ms);
     this.#scrubber.setAttribute("aria-valuetext", `${(ms / 1000).toFixed(2)} seconds`);
     byId("stage-time").textContent = `${(ms / 1000).toFixed(2)} s`;
@@ -367,7 +374,8 @@ export class Stage {
     const play = byId("stage-play");
     play.textContent = isPlaying ? "❚❚" : "▶";
     play.setAttribute("aria-label", isPlaying ? "Pause" : "Play");
-    const { isGood, short } = take.verdictAt(ms);
+
+    const { isGood, short } = recording.verdictAt(ms);
     const verdict = byId("stage-verdict");
     verdict.className = isGood ? "good" : "broken";
     const text = `${isGood ? "✓" : "✕"} ${short}`;
@@ -378,13 +386,18 @@ export class Stage {
    * Shows the narration for a moment. At high speeds only elections and faults are narrated, so that the text stays
    * readable.
    */
-  #narrate({ event, speed, take }: Moment, nowMs: number): void {
+  #narrate({ event, speed, recording }: Moment, nowMs: number): void {
     const isFast = this.#player.isPlaying && speed >= 0.25;
-    const told = take.story.findLast((each) => each.event <= event && (!isFast || each.isBig));
+    const told = recording.story.findLast((each) => each.event <= event && (!isFast || each.isBig));
     const text = told?.text ?? "";
     if (text === this.#narration.textContent) return;
     if (this.#player.isPlaying && nowMs - this.#spokenAt < READING_MS) return;
     this.#spokenAt = nowMs;
     this.#narration.textContent = text;
   }
+}
+
+/** Returns the time at which the narration first reports a candidate, or 0 if it never does. */
+function firstElectionMs({ story }: Recording): number {
+  return story.find(({ text }) => text.includes("asks for votes"))?.ms ?? 0;
 }

@@ -4,7 +4,7 @@
 import { EventKind, RoleCode, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
 import type { StagePlan } from "../../sharded-plan.js";
-import type { Run } from "../run.js";
+import type { Operation, Run } from "../run.js";
 import { shardSentence } from "./group.js";
 import { termText } from "./terms.js";
 
@@ -18,6 +18,9 @@ export interface StoryEvent {
 }
 
 const OPERATION_EVENTS: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return]);
+
+/** Matches those sentences of `#step` that do not count as big: commits and single votes. */
+const MINOR_SENTENCES = /^Entry|votes for/;
 
 /** A server's state as of the last event that the narrator has processed. */
 interface Known {
@@ -65,7 +68,8 @@ class Narrator {
     for (let event = 0; event < run.length; event++) {
       const text = this.#sentence(event);
       if (text === null) continue;
-      const isBig = !OPERATION_EVENTS.has(run.kind[event] as number) && !/^Entry|votes for/.test(text);
+      const isOperation = OPERATION_EVENTS.has(run.kind[event] as number);
+      const isBig = !isOperation && !MINOR_SENTENCES.test(text);
       const storyEvent = { event, ms: run.timeAt(event), text, isBig };
       // Merge equal sentences at the same time, as when all servers start together.
       const last = this.#story.at(-1);
@@ -78,26 +82,28 @@ class Narrator {
   #sentence(event: number): string | null {
     const run = this.#run;
     // For a server's event, column `a` is the server, and `b` is a log index if the event has one.
-    const number = run.a[event] as number;
+    const server = run.a[event] as number;
     const data = run.data[event];
     switch (run.kind[event]) {
       case EventKind.start:
-        return this.#start(number, run.step(event), run.timeAt(event));
+        return this.#start(server, run.step(event), run.timeAt(event));
       case EventKind.crash:
-        (this.#servers[number] as Known).isUp = false;
-        return `S${number} crashes. Only what is on its disk remains.`;
+        (this.#servers[server] as Known).isUp = false;
+        return `S${server} crashes. Only what is on its disk remains.`;
       case EventKind.pause:
-        return `S${number} falls asleep.`;
+        return `S${server} falls asleep.`;
       case EventKind.resume:
-        return `S${number} wakes up, and knows nothing of what it missed.`;
-      case EventKind.step:
+        return `S${server} wakes up, and knows nothing of what it missed.`;
+      case EventKind.step: {
+        if (this.#plan.sharding === undefined) return this.#step(server, run.step(event));
         // The elections and commits of a shard group with one server would only distract from the shard.
-        if (this.#plan.sharding !== undefined) return shardSentence(number, run.step(event).h);
-        return this.#step(number, run.step(event));
+        const { h: shard } = run.step(event);
+        return shardSentence(server, shard);
+      }
       case EventKind.snapshot:
-        return `S${number} puts entries 1 to ${run.b[event]} into a snapshot, and drops them from its log.`;
+        return `S${server} puts entries 1 to ${run.b[event]} into a snapshot, and drops them from its log.`;
       case EventKind.restore:
-        return run.timeAt(event) === 0 ? null : `S${number} takes over a snapshot of entries 1 to ${run.b[event]}.`;
+        return run.timeAt(event) === 0 ? null : `S${server} takes over a snapshot of entries 1 to ${run.b[event]}.`;
       case EventKind.invoke:
       case EventKind.return:
         return this.#operation(event);
@@ -119,13 +125,13 @@ class Narrator {
 
   /** Narrates a fault from its recorded text, such as "partition S0 S1 | S2". */
   #fault(text: string, begins: boolean): string | null {
-    const sides = /^partition (?<sides>.*)/.exec(text)?.groups?.sides?.replaceAll(" | ", " and ");
     // A crash and its restart are narrated by their own events.
     if (text.startsWith("crash")) return null;
-    if (sides === undefined) return plainFault(text, begins);
-    return begins
-      ? `The network splits into ${sides.replace(/(S\d+) (?=S)/g, "$1, ")}.`
-      : "The network is whole again.";
+    if (!text.startsWith("partition ")) return plainFault(text, begins);
+    if (!begins) return "The network is whole again.";
+    const sides = text.slice("partition ".length).split(" | ");
+    const withCommas = sides.map((side) => side.replace(/(S\d+) (?=S)/g, "$1, "));
+    return `The network splits into ${withCommas.join(" and ")}.`;
   }
 
   /** Describes the next intervention. The record's notes are in the same order as the interventions. */
@@ -150,95 +156,109 @@ class Narrator {
     }
   }
 
-  #start(number: number, step: StepData, ms: number): string {
-    const known = this.#servers[number] as Known;
-    Object.assign(known, {
-      isUp: true,
-      role: RoleCode.follower,
-      term: step.t ?? 0,
-      votes: 0,
-      lastIndex: (step.s ?? 0) + (step.e?.length ?? 0),
-    });
-    if (ms < 1 && this.#plan.sharding !== undefined) return "The shard map and its groups start.";
-    if (ms < 1) return `${this.#servers.length} servers start. Nobody leads yet.`;
-    return `S${number} starts again, with ${termText(this.#plan, known.term)} and the log from its disk.`;
+  #start(server: number, { t: term = 0, s: snapshotIndex = 0, e: entries = [] }: StepData, ms: number): string {
+    const known = this.#servers[server] as Known;
+    const lastIndex = snapshotIndex + entries.length;
+    Object.assign(known, { isUp: true, role: RoleCode.follower, term, votes: 0, lastIndex });
+
+    const isFirstStart = ms < 1;
+    if (isFirstStart && this.#plan.sharding !== undefined) return "The shard map and its groups start.";
+    if (isFirstStart) return `${this.#servers.length} servers start. Nobody leads yet.`;
+    return `S${server} starts again, with ${termText(this.#plan, term)} and the log from its disk.`;
   }
 
-  /**
-   * A step has only what changed: role `r`, term `t`, vote `v`, received votes `g`, commit index `c`, voters `m`,
-   * learners `n`, snapshot index `s`, and the entries `e` from index `f` on.
-   */
-  #step(number: number, step: StepData): string | null {
-    const known = this.#servers[number] as Known;
-    const { role: was } = known;
-    if (step.m !== undefined) return membersSentence(known, number, step.m, step.n ?? []);
-    if (step.t !== undefined) known.term = step.t;
-    if (step.g !== undefined) known.votes = step.g.length;
-    if (step.r !== undefined) known.role = step.r;
+  /** Notes a change of a server's state, and narrates its most important part. A step has only what has changed. */
+  #step(server: number, step: StepData): string | null {
+    const { r: role, t: term, v: votedFor, g: granters, c: commitIndex, m: voters, n: learners = [] } = step;
+    const known = this.#servers[server] as Known;
+    if (voters !== undefined) return membersSentence(known, server, voters, learners);
+
+    const formerRole = known.role;
+    if (term !== undefined) known.term = term;
+    if (granters !== undefined) known.votes = granters.length;
+    if (role !== undefined) known.role = role;
+    const overwrittenFrom = trackLog(known, step);
+
     const inTerm = termText(this.#plan, known.term);
-    const cut = this.#trackLog(known, number, step);
-    if (known.role !== was) {
+    if (known.role !== formerRole) {
       const { length } = known.voters;
-      if (known.role === RoleCode.leader) return `S${number} wins ${inTerm} with ${known.votes} of ${length} votes.`;
-      if (known.role === RoleCode.candidate) return `S${number} hears from no leader. It asks for votes in ${inTerm}.`;
-      if (was === RoleCode.leader) return `S${number} hears of ${inTerm}, and no longer leads.`;
+      if (known.role === RoleCode.leader) return `S${server} wins ${inTerm} with ${known.votes} of ${length} votes.`;
+      if (known.role === RoleCode.candidate) return `S${server} hears from no leader. It asks for votes in ${inTerm}.`;
+      if (formerRole === RoleCode.leader) return `S${server} hears of ${inTerm}, and no longer leads.`;
     }
-    if (step.v !== undefined && step.v >= 0 && step.v !== number) {
-      return `S${number} votes for S${step.v} in ${inTerm}.`;
+    if (votedFor !== undefined && votedFor >= 0 && votedFor !== server) {
+      return `S${server} votes for S${votedFor} in ${inTerm}.`;
     }
-    if (cut !== null) return cut;
-    if (step.c === undefined || step.c <= this.#committed) return null;
-    this.#committed = step.c;
-    return `Entry ${step.c} is committed: a majority has it on disk.`;
-  }
-
-  /** Tracks the end of a server's log. Returns a sentence if the step overwrites entries, and otherwise null. */
-  #trackLog(known: Known, number: number, { e = [], f, s }: StepData): string | null {
-    if (s !== undefined) known.lastIndex = Math.max(known.lastIndex, s);
-    if (f === undefined) return null;
-    const { lastIndex } = known;
-    known.lastIndex = f + e.length - 1;
-    return f <= lastIndex ? `S${number} replaces its entries from ${f} on with the leader's.` : null;
+    if (overwrittenFrom !== null) {
+      return `S${server} replaces its entries from ${overwrittenFrom} on with the leader's.`;
+    }
+    if (commitIndex === undefined || commitIndex <= this.#committed) return null;
+    this.#committed = commitIndex;
+    return `Entry ${commitIndex} is committed: a majority has it on disk.`;
   }
 
   #operation(event: number): string | null {
     const operation = this.#run.operationOf(event);
     if (operation === null) return null;
-    const { answer, argument, client, f, key, outcome } = operation;
-    const number = -1 - client;
+    // In a record, client c has the number -1 - c.
+    const client = -1 - operation.client;
     // Skip the extra client that reads every key at the end of the run.
-    if (number >= this.#plan.clients.length) return null;
-    const name = clientName(this.#plan, number);
-    const [who, has, asks] = name === "you" ? ["You", "have", "ask"] : [sentence(name, ""), "has", "asks"];
-    const isRead = f === "get" || f === "read";
-    const value = argument.replace(/^"(.*)"$/, "$1");
-    const write = f === "append" ? `to append ${value} to ${key}` : `to set ${key} to ${value}`;
-    const what = isRead ? `for ${key}` : f === "delete" ? `to delete ${key}` : write;
-    if (this.#run.kind[event] === EventKind.invoke) return `${who} ${asks} ${what}.`;
+    if (client >= this.#plan.clients.length) return null;
+
+    const name = clientName(this.#plan, client);
+    const [who, has, asks] = name === "you" ? ["You", "have", "ask"] : [capitalize(name), "has", "asks"];
+    if (this.#run.kind[event] === EventKind.invoke) return `${who} ${asks} ${requestText(operation)}.`;
+    const { answer, key, outcome } = operation;
     if (outcome !== "ok") return `${who} ${has} no answer, and cannot know whether it happened.`;
-    return isRead
-      ? `${who} ${has} the answer: ${key} is ${answer.replaceAll('"', "")}.`
-      : `${who} ${has} the answer: it is done.`;
+    if (isRead(operation)) return `${who} ${has} the answer: ${key} is ${answer.replaceAll('"', "")}.`;
+    return `${who} ${has} the answer: it is done.`;
   }
+}
+
+export function isRead({ f }: Operation): boolean {
+  return f === "get" || f === "read";
+}
+
+export function unquote(text: string): string {
+  return text.replace(/^"(.*)"$/, "$1");
+}
+
+/** Returns the words that follow "asks". */
+function requestText(operation: Operation): string {
+  const { argument, f, key } = operation;
+  if (isRead(operation)) return `for ${key}`;
+  if (f === "delete") return `to delete ${key}`;
+  if (f === "append") return `to append ${unquote(argument)} to ${key}`;
+  return `to set ${key} to ${unquote(argument)}`;
+}
+
+/** Updates `known.lastIndex`. Returns the index from which the step overwrites entries, or null if it does not. */
+function trackLog(known: Known, { s: snapshotIndex, f: firstIndex, e: entries = [] }: StepData): number | null {
+  if (snapshotIndex !== undefined) known.lastIndex = Math.max(known.lastIndex, snapshotIndex);
+  if (firstIndex === undefined) return null;
+  const isOverwrite = firstIndex <= known.lastIndex;
+  known.lastIndex = firstIndex + entries.length - 1;
+  return isOverwrite ? firstIndex : null;
 }
 
 /** Notes a server's new member list, and describes the change if that server leads. */
 function membersSentence(
   known: Known,
-  number: number,
+  server: number,
   voters: readonly number[],
   learners: readonly number[],
 ): string | null {
   const before = { ...known };
   Object.assign(known, { voters, learners });
   if (known.role !== RoleCode.leader) return null;
-  const quorum = `A majority is ${(voters.length >> 1) + 1} of ${voters.length} voters.`;
+
+  const quorum = `A majority is ${Math.floor(voters.length / 2) + 1} of ${voters.length} voters.`;
   const promoted = voters.find((id) => !before.voters.includes(id));
-  if (promoted !== undefined) return `S${number} makes S${promoted} a voter. ${quorum}`;
+  if (promoted !== undefined) return `S${server} makes S${promoted} a voter. ${quorum}`;
   const removed = [...before.voters, ...before.learners].find((id) => !voters.includes(id) && !learners.includes(id));
-  if (removed !== undefined) return `S${number} removes S${removed}. ${quorum}`;
+  if (removed !== undefined) return `S${server} removes S${removed}. ${quorum}`;
   const added = learners.filter((id) => !before.learners.includes(id)).map((id) => `S${id}`);
-  return added.length === 0 ? null : `S${number} adds ${added.join(" and ")} without a vote, to catch up first.`;
+  return added.length === 0 ? null : `S${server} adds ${added.join(" and ")} without a vote, to catch up first.`;
 }
 
 /** Describes a fault other than a crash or a partition, such as "cut S0→S1 S1→S0". */
@@ -252,9 +272,9 @@ function plainFault(text: string, begins: boolean): string | null {
   }
   // A snapshot is narrated by its own event.
   if (text.startsWith("snapshot")) return null;
-  return sentence(begins ? text : `${text} is over`);
+  return begins ? `${capitalize(text)}.` : `${capitalize(text)} is over.`;
 }
 
-function sentence(text: string, end = "."): string {
-  return text.charAt(0).toUpperCase() + text.slice(1) + end;
+function capitalize(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
 }
