@@ -144,7 +144,8 @@ test("snapshots, join, and leave", { maxRaftState: 1000 }, async (lab, cluster) 
 
 test("servers miss configuration changes", { maxRaftState: 1000 }, async (lab, cluster) => {
   const groups = GROUPS.map((name) => cluster.groups.cluster(name));
-  const [firstServer, secondServer] = [0, 1];
+  const firstServer = 0;
+  const secondServer = 1;
   await cluster.join(0);
   await cluster.putAll(20);
   await cluster.checkAllKeys();
