@@ -78,6 +78,16 @@ export interface KeeperOptions {
   readonly onChange: (isTick: boolean) => void;
 }
 
+/**
+ * The keeper runs one check of the space at a time:
+ *
+ *   idle     -> due       A tick, a write or a shortage asks for a check.
+ *   due      -> checking  The check begins, at once or when the one in progress has finished.
+ *   checking -> due       Another check is asked for meanwhile.
+ *   checking -> idle      The check has finished. A keeper that has stopped also goes from "due" to "idle".
+ */
+type CheckState = "idle" | "due" | "checking";
+
 export class SpaceKeeper {
   state: DiskSpace = "ok";
   /** Whether space is not ample, so that a write is admitted only if the reserve covers it. */
@@ -89,8 +99,7 @@ export class SpaceKeeper {
   readonly #options: KeeperOptions;
   readonly #stopped = new AbortController();
   #timer: TimerHandle | undefined;
-  #isChecking = false;
-  #isCheckDue = false;
+  #checkState: CheckState = "idle";
   /** When a write last found no space; see `DISTRUST_MS`. */
   #lastFailedWriteAtMs = -Infinity;
   /** When the node left the state "ok", or a compaction last made progress; see `GRACE_MS`. */
@@ -123,7 +132,7 @@ export class SpaceKeeper {
     reserve.onShortage = () => {
       this.#lastFailedWriteAtMs = clock.now();
       this.isTight = true;
-      if (!this.#isChecking) this.check();
+      if (this.#checkState === "idle") this.check();
     };
     reserve.onLogWrite = (bytes) => {
       this.#writtenBytes += bytes;
@@ -221,16 +230,19 @@ export class SpaceKeeper {
     return isWorthIt ? this.#compactInBackground(group) : Promise.resolve();
   }
 
-  /** Checks the space now, or after the check in progress. */
+  /** Checks the space now, or after the check in progress. It does nothing before `start`. */
   check(): void {
-    this.#isCheckDue = true;
-    if (!this.#isChecking && this.#timer !== undefined) void this.#checkWhileDue();
+    const hasStarted = this.#timer !== undefined;
+    if (!hasStarted) return;
+
+    const wasIdle = this.#checkState === "idle";
+    this.#checkState = "due";
+    if (wasIdle) void this.#checkWhileDue();
   }
 
   async #checkWhileDue(): Promise<void> {
-    this.#isChecking = true;
-    while (this.#isCheckDue && !this.#stopped.signal.aborted) {
-      this.#isCheckDue = false;
+    while (this.#checkState === "due" && !this.#stopped.signal.aborted) {
+      this.#checkState = "checking";
       this.#writtenBytes = 0;
       try {
         await this.#check();
@@ -244,7 +256,7 @@ export class SpaceKeeper {
       }
       this.#options.onChange(false);
     }
-    this.#isChecking = false;
+    this.#checkState = "idle";
   }
 
   /** Whether the free space that the disk reports is not to be believed. */
