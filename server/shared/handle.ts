@@ -120,7 +120,7 @@ async function untilOpen(participant: Participant): Promise<void> {
   while (participant.link === undefined && participant.failure === undefined) {
     // A `kvraft` command waits less, because it has its own timeout.
     await Promise.race([participant.nextChange(), runtime.clock.sleep(isCommand ? OPEN_WAIT_MS / 4 : OPEN_WAIT_MS)]);
-    const isWaitingForOthers = !participant.isLoading && !participant.isLocking;
+    const isWaitingForOthers = participant.takeover === "idle";
     if (isWaitingForOthers) return;
   }
 }

@@ -96,6 +96,15 @@ export interface Handle {
   onLink(link: Link): void;
 }
 
+/**
+ * How far this thread is in becoming the owner:
+ *
+ * - "idle": it is not trying to. It has a link, is joining an owner, or waits.
+ * - "locking": it is trying the directory's lock, which takes seconds if it has to ask the last owner.
+ * - "loading": it has the lock, and is starting the node.
+ */
+type Takeover = "idle" | "locking" | "loading";
+
 export class Participant {
   readonly sharing: Sharing;
   readonly handles = new Set<Handle>();
@@ -110,10 +119,7 @@ export class Participant {
    * The transient error of the last attempt to join or take over. Calls go on waiting, because the next may succeed.
    */
   passingError: Error | undefined;
-  /** Whether this process is starting the node. */
-  isLoading = false;
-  /** Whether this process is trying the lock, which takes seconds if it has to ask the last owner. */
-  isLocking = false;
+  takeover: Takeover = "idle";
   readonly #clock: Clock;
   /** The process that holds the directory, as far as this one knows. */
   #holder: { readonly pid: number; readonly isSharing: boolean } | undefined;
@@ -228,7 +234,7 @@ export class Participant {
     if (isOwner) return { name, trouble: null };
     const loading = this.link === undefined ? readLoading(dataDir) : null;
     if (loading !== null) return { name, trouble: stillLoading(loading, this.sharing.isCommand) };
-    if (this.isLoading) return { name, trouble: "is loading the store" };
+    if (this.takeover === "loading") return { name, trouble: "is loading the store" };
     if (this.#holder.pid === process.pid) return { name, trouble: STALLED_THREAD };
     if (this.#holder.pid === this.#workerPid) return { name, trouble: STALLED_WORKER };
     return { name, trouble: "does not answer; it may be stopped, loading the store, or blocking its event loop" };
@@ -327,8 +333,8 @@ export class Participant {
     }
 
     if (this.#isWaitingForHolder || signal.aborted) return this.#failIfUnshared();
-    this.isLocking = true;
-    const lock = await this.#tryLock(signal).finally(() => (this.isLocking = false));
+    this.takeover = "locking";
+    const lock = await this.#tryLock(signal).finally(() => (this.takeover = "idle"));
     return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
   }
 
@@ -412,7 +418,7 @@ export class Participant {
   async #takeOver(lock: DiskLock, signal: AbortSignal): Promise<Link | undefined> {
     this.#holder = { pid: process.pid, isSharing: true };
     this.#freeSinceMs = undefined;
-    this.isLoading = true;
+    this.takeover = "loading";
     try {
       return await becomeOwner(this.sharing, lock, signal);
     } catch (error) {
@@ -424,7 +430,7 @@ export class Participant {
       }
       return undefined;
     } finally {
-      this.isLoading = false;
+      this.takeover = "idle";
     }
   }
 }
