@@ -108,9 +108,9 @@ export class NodeFiles {
 
     this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
-    // Repairs set old files aside, and `keeper.kept` tracks those, by directory. This entry is for the node's own
+    // Repairs set old files aside, and `keeper.keptFiles` tracks those, by directory. This entry is for the node's own
     // directory, and `adopt` adds one for each group.
-    this.space.keeper.kept.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
+    this.space.keeper.keptFiles.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
   }
 
   get identity(): Identity {
@@ -169,7 +169,7 @@ export class NodeFiles {
     // Track the files that repairs set aside in the group's directory.
     if (storage === undefined) return group;
     const replica = { group, storage: storage.durable };
-    keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
+    keeper.keptFiles.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
     return group;
   }
 
@@ -189,9 +189,9 @@ export class NodeFiles {
   /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
   async shrink(signal: AbortSignal): Promise<void> {
     this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
-    for (const planner of this.#planners) planner.checkEarly();
+    for (const planner of this.#planners) planner.snapshotEarlyIfDue();
     // A node that is short of space replaces its logs anyway, in the order that frees the most.
-    for (const planner of this.#planners) if (this.space.keeper.state === "ok") await planner.checkOversized(signal);
+    for (const planner of this.#planners) if (this.space.keeper.state === "ok") await planner.shrinkIfOversized(signal);
   }
 
   /** Returns the path of a file that is missing now. It does not wait long for a disk that hangs. */
@@ -363,7 +363,7 @@ export class NodeFiles {
       const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);
       this.freeBytes = Number.isFinite(bytes) ? bytes : undefined;
       if (isRealDisk(this.#options.disk)) await this.#checkInodes();
-      for (const kept of this.space.keeper.kept) if (!signal.aborted) await kept.survey();
+      for (const kept of this.space.keeper.keptFiles) if (!signal.aborted) await kept.survey();
     });
   }
 

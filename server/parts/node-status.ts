@@ -80,7 +80,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
 
   const state = refreshMemberState(parts);
   const changeWaitsFor = parts.system.announcements.obstacle();
-  const keptFiles = keptFilesStatus(parts.files.space.keeper.kept);
+  const keptFiles = keptFilesStatus(parts.files.space.keeper.keptFiles);
   const loopback = loopbackWarning(parts);
   const expiryWarnings = parts.credentials.expiryWarnings();
   const previousSecret = parts.rotation.status();

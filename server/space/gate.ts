@@ -51,17 +51,24 @@ interface Pending {
   readonly resolve: (reply: Reply | Promise<Reply>) => void;
 }
 
+interface Refusal {
+  readonly why: string;
+}
+
+type Verdict = "admit" | "wait" | Refusal;
+
 export class SpaceGate {
   readonly keeper: SpaceKeeper;
   /** The RPC with which peers report their space: a `DiskSpace` state, or their room in bytes. */
   readonly service: Service;
   readonly #options: GateOptions;
   /** The peers that are short of space, by id. */
-  readonly #reports = new Map<number, { readonly state: DiskSpace; readonly atMs: number }>();
+  readonly #shortages = new Map<number, { readonly state: DiskSpace; readonly atMs: number }>();
   /** The room that peers have reported, by id. */
   readonly #rooms = new Map<number, { readonly bytes: number; readonly atMs: number }>();
-  #reported: DiskSpace = "ok";
-  #shortSinceMs = 0;
+  #ownReportedState: DiskSpace = "ok";
+  /** When this node last left the state "ok". */
+  #shortageBeganMs = 0;
   #waiting: Pending[] = [];
   /** The size of the writes that have passed the gate and have no reply yet. */
   #admittedBytes = 0;
@@ -84,9 +91,9 @@ export class SpaceGate {
       Report: (state: unknown, caller?: Caller) => {
         const id = Number(caller?.name);
         if (state === "freeing" || state === "full") {
-          this.#reports.set(id, { state, atMs: options.clock.now() });
+          this.#shortages.set(id, { state, atMs: options.clock.now() });
         } else {
-          this.#reports.delete(id);
+          this.#shortages.delete(id);
         }
         if (typeof state === "number") this.#rooms.set(id, { bytes: state, atMs: options.clock.now() });
         this.#retryWaiting();
@@ -101,9 +108,9 @@ export class SpaceGate {
     this.#retryWaiting();
   }
 
-  /** See `SpaceKeeper.hasRoomForHistory`. */
+  /** See `SpaceKeeper.admitHistory`. */
   hasRoomForHistory(bytes: number): boolean {
-    return this.keeper.hasRoomForHistory(bytes);
+    return this.keeper.admitHistory(bytes);
   }
 
   /**
@@ -118,13 +125,12 @@ export class SpaceGate {
   /** Whether this node leads a group, and refuses its writes for lack of space. */
   refusesWrites(name: string): boolean {
     const group = this.#groupToCheck(name);
-    // The only verdict that is an object is a refusal.
-    return group !== undefined && typeof this.#verdictOn(group, 0) === "object";
+    return group !== undefined && isRefusal(this.#verdictOn(group, 0, "ignoreClaims"));
   }
 
   /**
    * Returns by how much a group that this node leads can grow on the disks of a majority. It is Infinity if that is
-   * unknown.
+   * unknown. The space that shards of other groups have claimed is subtracted, but not that of the group's own shards.
    */
   roomFor(name: string): number {
     const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
@@ -132,9 +138,8 @@ export class SpaceGate {
 
     const roomOf = (id: number): number =>
       this.#stateOf(id) === "full" ? 0 : (this.#rooms.get(id)?.bytes ?? Infinity);
-    // Sort the nodes by room, the largest first. The last node of the first majority sets the limit, less the space
-    // that shards of other groups have claimed.
-    const claimedElsewhere = this.#claimedBytes() - (group.kv?.diskClaims.bytes ?? 0);
+    const claimedElsewhere = this.#claimedBytes() - claimedBy(group);
+    // Sort the nodes by room, the largest first. The last node of the first majority sets the limit.
     const rooms = [this.keeper.roomBytes, ...activeFollowersOf(group).map(roomOf)].sort((a, b) => b - a);
     const majority = Math.floor(votersOf(group).length / 2) + 1;
     return Math.max(0, Math.min(...rooms.slice(0, majority)) - claimedElsewhere);
@@ -150,8 +155,7 @@ export class SpaceGate {
       const data = group && dataIn(request, addsNoData);
       if (!group || !data) return next(request);
 
-      const isPart = (index: number): boolean => (request.calls[index] as ShardCommand)[0] === ShardKind.install;
-      const isArrival = group.kv !== null && data.indexes.every(isPart);
+      const isArrival = group.kv !== null && data.indexes.every((index) => isShardInstall(request.calls[index]));
       if (isArrival) group.kv?.diskClaims.renew();
 
       return new Promise<Reply>((resolve) => {
@@ -167,9 +171,8 @@ export class SpaceGate {
         // A write does not overtake those that wait, or a large one might wait forever. A part of an arriving shard
         // does overtake them, because those writes may be waiting for that shard's claim on the disk to end.
         const isBehindOthers = !isArrival && this.#waiting.some((each) => each.group === group);
-        if (isBehindOthers || !this.#submitOrRefuse(write)) {
-          this.#waiting.push(write);
-        }
+        const isDecided = !isBehindOthers && this.#submitOrRefuse(write);
+        if (!isDecided) this.#waiting.push(write);
         if (this.#waiting.length > 0) this.keeper.check();
       });
     };
@@ -177,7 +180,7 @@ export class SpaceGate {
 
   /** Returns a group if this node leads it, and any node is short of space or a shard has claimed some. */
   #groupToCheck(name: string): Group | undefined {
-    if (!this.keeper.isTight && this.#reports.size === 0 && this.#claimedBytes() === 0) return undefined;
+    if (!this.keeper.isTight && this.#shortages.size === 0 && this.#claimedBytes() === 0) return undefined;
     const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
     return group?.isLeader === true ? group : undefined;
   }
@@ -185,12 +188,14 @@ export class SpaceGate {
   /** Submits or refuses a write. Returns false if it has to wait. */
   #submitOrRefuse({ group, indexes, bytes, isArrival, sinceMs, submit, resolve }: Pending): boolean {
     const { clock, myid } = this.#options;
-    const verdict = group.isLeader ? this.#verdictOn(group, bytes, !isArrival) : "admit";
+    const claims = isArrival ? "ignoreClaims" : "heedClaims";
+    // A node that no longer leads passes the write on, so that its client is redirected.
+    const verdict = group.isLeader ? this.#verdictOn(group, bytes, claims) : "admit";
     if (verdict === "admit") {
       this.#admittedBytes += bytes;
       const reply = new Promise<Reply>((settle) => settle(submit()));
       resolve(reply.finally(() => (this.#admittedBytes -= bytes)));
-    } else if (verdict !== "wait") {
+    } else if (isRefusal(verdict)) {
       const why = `${verdict.why}, so this write was refused; reads and deletes still work. Delete keys or free disk space, and writes resume automatically`;
       const denials = indexes.map((index): Denial => [index, why, "DISK_FULL"]);
       resolve([Status.denied, myid, denials]);
@@ -202,29 +207,30 @@ export class SpaceGate {
     return true;
   }
 
-  /**
-   * Decides on a write of `bytes`. An object is a refusal, with its reason. With `heedsClaims`, the write must leave
-   * the claimed space free.
-   */
-  #verdictOn(group: Group, bytes: number, heedsClaims = false): "admit" | "wait" | { why: string } {
+  /** Decides on a write of `bytes`. With "heedClaims", the write must leave the claimed space free. */
+  #verdictOn(group: Group, bytes: number, claims: "heedClaims" | "ignoreClaims"): Verdict {
     const { myid } = this.#options;
     const { keeper } = this;
     const voters = votersOf(group);
     const live = [myid, ...activeFollowersOf(group)];
-    const having = (...states: DiskSpace[]): number[] => live.filter((id) => states.includes(this.#stateOf(id)));
-    const isMajority = (ids: readonly number[]): boolean => 2 * ids.length > voters.length;
+    const nodesIn = (state: DiskSpace): number[] => live.filter((id) => this.#stateOf(id) === state);
+    const isMajority = (count: number): boolean => 2 * count > voters.length;
+    const okCount = nodesIn("ok").length;
+    const freeingCount = nodesIn("freeing").length;
 
-    const full = having("full").toSorted((a, b) => a - b);
-    if (full.length > 0 && !isMajority(having("ok", "freeing"))) {
+    const full = nodesIn("full").toSorted((a, b) => a - b);
+    if (full.length > 0 && !isMajority(okCount + freeingCount)) {
       const whose = full.length === 1 ? `disk of node ${full[0]} is` : `disks of nodes ${full.join(", ")} are`;
       return { why: `the ${whose} full` };
     }
-    if (keeper.state !== "ok" || (having("freeing").length > 0 && !isMajority(having("ok")))) return "wait";
+
+    const needsFreeingNode = freeingCount > 0 && !isMajority(okCount);
+    if (keeper.state !== "ok" || needsFreeingNode) return "wait";
 
     // Hold a write that needs space which an arriving shard has claimed. Whether it fits is certain only once the shard
     // has arrived, or its claim has ended.
-    if (heedsClaims && this.#claimedBytes() > 0) {
-      const unclaimedBytes = this.roomFor(group.name) - (group.kv?.diskClaims.bytes ?? 0);
+    if (claims === "heedClaims" && this.#claimedBytes() > 0) {
+      const unclaimedBytes = this.roomFor(group.name) - claimedBy(group);
       if (this.#admittedBytes + bytes > unclaimedBytes) return "wait";
     }
 
@@ -236,12 +242,12 @@ export class SpaceGate {
 
   #claimedBytes(): number {
     let bytes = 0;
-    for (const { group } of this.keeper.groups) bytes += group.kv?.diskClaims.bytes ?? 0;
+    for (const { group } of this.keeper.groups) bytes += claimedBy(group);
     return bytes;
   }
 
   #stateOf(id: number): DiskSpace {
-    return id === this.#options.myid ? this.keeper.state : (this.#reports.get(id)?.state ?? "ok");
+    return id === this.#options.myid ? this.keeper.state : (this.#shortages.get(id)?.state ?? "ok");
   }
 
   /** Decides the waiting writes again, in their order. */
@@ -262,20 +268,21 @@ export class SpaceGate {
     const { clock } = this.#options;
     const { state } = this.keeper;
     const nowMs = clock.now();
-    if (this.#reported === "ok") this.#shortSinceMs = nowMs;
+    if (this.#ownReportedState === "ok" && state !== "ok") this.#shortageBeganMs = nowMs;
 
     // Report a new state at once, and repeat a shortage at every tick. If it is serious, give up the leadership too.
-    if (state !== this.#reported || (isTick && state !== "ok")) {
+    if (state !== this.#ownReportedState || (isTick && state !== "ok")) {
       this.#tellPeers(state);
-      if (state === "full" || (state === "freeing" && nowMs >= this.#shortSinceMs + MAX_FREEING_MS)) this.#handOver();
+      const isFreeingTooLong = state === "freeing" && nowMs >= this.#shortageBeganMs + MAX_FREEING_MS;
+      if (state === "full" || isFreeingTooLong) this.#handOver();
     } else if (isTick) {
       const { roomBytes } = this.keeper;
       if (roomBytes < Infinity) this.#tellPeers(roomBytes);
     }
-    this.#reported = state;
+    this.#ownReportedState = state;
 
     // Forget the reports of peers that have fallen silent.
-    for (const reports of [this.#reports, this.#rooms]) {
+    for (const reports of [this.#shortages, this.#rooms]) {
       for (const [id, { atMs }] of reports) if (nowMs >= atMs + REPORT_MS) reports.delete(id);
     }
 
@@ -296,11 +303,26 @@ export class SpaceGate {
     for (const { group } of this.keeper.groups) {
       const roomy = activeFollowersOf(group).filter((id) => this.#stateOf(id) === "ok");
       if (!group.isLeader || 2 * roomy.length <= votersOf(group).length) continue;
+      // Pause `preferredLeaders`, or the next leader might hand the group straight back.
       group.preference.pause();
       const options = withTransferOptions({ among: roomy }, { timeoutMs: TICK_MS });
       group.raft.transferLeadership(undefined, options).catch(ignoreExpected).catch(report);
     }
   }
+}
+
+function isRefusal(verdict: Verdict): verdict is Refusal {
+  return verdict !== "admit" && verdict !== "wait";
+}
+
+/** Whether a command of a key/value group installs a part of an arriving shard. */
+function isShardInstall(command: unknown): boolean {
+  return (command as ShardCommand)[0] === ShardKind.install;
+}
+
+/** Returns the disk space that the shards which are moving to a group have claimed. */
+function claimedBy({ kv }: Group): number {
+  return kv?.diskClaims.bytes ?? 0;
 }
 
 function votersOf({ raft }: Group): number[] {

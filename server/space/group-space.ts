@@ -33,6 +33,18 @@ const RETRY_FACTOR = 4;
  */
 export type Outcome = "freed" | "no room" | "behind";
 
+/** What a group keeps of its last compaction, to estimate what another would free. */
+interface LastCompaction {
+  readonly outcome: Outcome;
+  /** The size of the files that it left. If it freed the log, that is only the snapshot. */
+  readonly fileBytes: number;
+  /** The size of the state, and the index of the last applied entry, when its snapshot began. */
+  readonly stateBytes: number;
+  readonly applied: number;
+  /** When the backoff before another attempt is over. */
+  retryAtMs: number;
+}
+
 /** A snapshot also holds the shard map and the parts of arriving shards, which the store's status leaves out. */
 export function stateBytesOf({ kv }: Group): number {
   if (kv === null) return 0;
@@ -54,20 +66,20 @@ export class GroupSpace {
   readonly takesSnapshots: boolean;
   readonly replay: ReplayCheck;
   /**
-   * True while a compaction takes its own snapshot, which keeper.ts must not replace with yet another compaction.
+   * True while a compaction takes its snapshot. When space is tight, the keeper replaces snapshots with compactions,
+   * and it must not do so with this one.
    *
    * It deliberately stays true if that snapshot throws. The next plain snapshot then runs, meets the same error, and
    * reports it to its caller or stops the group.
    */
-  allowsPlainSnapshot = false;
+  isInOwnSnapshot = false;
   /** A compaction that is about to replace the log, so that a plain snapshot is needless. It never rejects. */
   plannedCompaction: Promise<void> | undefined;
   readonly #storage: DurableStorage;
   readonly #clock: Clock;
   readonly #report: (error: unknown) => void;
-  /** The figures after the last compaction. */
-  #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
-  /** The index of the last snapshot that `compact` took to drop the history. Another try would not make it smaller. */
+  #last: LastCompaction | undefined;
+  /** The index of the last snapshot that `compactFully` took to drop the history. */
   #minimalSnapshotIndex = 0;
   /** The index of the snapshot after the last compaction. */
   #compactedIndex = 0;
@@ -126,9 +138,7 @@ export class GroupSpace {
     return this.fileBytes + this.#storage.stats().busyBytes - this.neededBytes;
   }
 
-  /**
-   * The estimated size of the next snapshot, without the history.
-   */
+  /** The estimated size of the next snapshot, without the history. */
   get neededBytes(): number {
     if (!this.takesSnapshots) return 0;
     const { kv, raft, service } = this.group;
@@ -144,6 +154,11 @@ export class GroupSpace {
     return historyBytes > OVERHEAD_BYTES && this.#storage.stats().snapshotBytes > this.neededBytes;
   }
 
+  /** Whether the snapshot on disk holds a history that no compaction has tried to drop yet. */
+  get #mayDropHistory(): boolean {
+    return this.#holdsHistory && this.#storage.stats().snapshotIndex !== this.#minimalSnapshotIndex;
+  }
+
   /** The index of the newest snapshot, which may not be saved yet. */
   get #snapshotIndex(): number {
     return this.group.raft.status().lastIncludedIndex;
@@ -154,11 +169,10 @@ export class GroupSpace {
   }
 
   /**
-   * Whether a compaction is worth trying, because it may free at least `bytes`. The estimate is the growth of the files
-   * since the last compaction, plus the amount by which the state has shrunk. If the state has grown instead, a strict
-   * estimate subtracts that growth, because the new snapshot must hold it. An estimate that is not strict ignores it.
+   * Whether a compaction is worth trying, because it may free at least `bytes`. A "strict" estimate counts only the
+   * space that it is sure to free.
    */
-  mayFree(bytes: number, isStrict: boolean): boolean {
+  mayFree(bytes: number, estimate: "strict" | "lenient"): boolean {
     const last = this.#last;
     const { failure, kv, service } = this.group;
     if (!this.takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
@@ -166,20 +180,22 @@ export class GroupSpace {
     // After a snapshot that this class has not taken, the figures are stale.
     if (last === undefined || this.#snapshotIndex !== this.#compactedIndex) return true;
 
-    // If the last compaction has failed, or has left a history in the snapshot that can be dropped, try again once the
-    // backoff is over.
-    const isSnapshotMinimal = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#minimalSnapshotIndex;
-    if ((last.outcome !== "freed" || !isSnapshotMinimal) && this.#clock.now() >= last.retryAtMs) return true;
+    const leftWorkUndone = this.#mayDropHistory || last.outcome !== "freed";
+    if (leftWorkUndone && this.#clock.now() >= last.retryAtMs) return true;
 
-    // A follower applies entries even while its log has no space to store them. A new snapshot makes that write
-    // needless.
-    if (this.isBlocked && last.outcome === "freed" && service.lastApplied > last.applied) return true;
+    const hasAppliedMore = service.lastApplied > last.applied;
+    // A follower applies entries even while its log has no space to store them. Once a snapshot covers those entries,
+    // the log need not store them, and is unblocked.
+    if (this.isBlocked && last.outcome === "freed" && hasAppliedMore) return true;
     // Any command of a custom state machine may have made it smaller.
-    if (kv === null) return service.lastApplied > last.applied;
+    if (kv === null) return hasAppliedMore;
 
-    // This is negative if the state has grown.
-    const shrinkage = last.stateBytes - this.#stateBytes;
-    return this.fileBytes - last.fileBytes + (isStrict ? shrinkage : Math.max(0, shrinkage)) >= bytes;
+    // A compaction frees what the files have grown by, except what the new snapshot needs for a larger state. A lenient
+    // estimate ignores that exception.
+    const fileGrowth = this.fileBytes - last.fileBytes;
+    const stateGrowth = this.#stateBytes - last.stateBytes;
+    if (estimate === "lenient" && stateGrowth > 0) return fileGrowth >= bytes;
+    return fileGrowth - stateGrowth >= bytes;
   }
 
   limitSegments(bytes: number): void {
@@ -191,20 +207,18 @@ export class GroupSpace {
     if (this.#last !== undefined) this.#last.retryAtMs = 0;
   }
 
-  /**
-   * Runs one compaction, or waits for the one in progress. This is the ordinary way to compact, and "early" only means
-   * before the disk is full. @throws the signal's reason, or what the snapshot throws
-   */
-  compactEarly(signal: AbortSignal): Promise<void> {
-    return (this.#compacting ??= this.#runCompaction(signal).finally(() => (this.#compacting = null)));
+  /** Runs one compaction, or waits for the one in progress. @throws the signal's reason, or what the snapshot throws */
+  compact(signal: AbortSignal): Promise<void> {
+    this.#compacting ??= this.#runCompaction(signal).finally(() => (this.#compacting = null));
+    return this.#compacting;
   }
 
   /**
    * Frees as much as possible, for a full disk. It runs one compaction, and a second one if the snapshot still holds
    * the history, as it does if it began while there was room.
    */
-  async compact(signal: AbortSignal): Promise<void> {
-    await this.compactEarly(signal);
+  async compactFully(signal: AbortSignal): Promise<void> {
+    await this.compact(signal);
     if (!this.#holdsHistory) return;
 
     const { service } = this.group;
@@ -212,7 +226,7 @@ export class GroupSpace {
     // Only a later index can replace a snapshot.
     if (service.lastApplied <= snapshotIndex) this.#logNoops(1);
     await this.#until(() => service.lastApplied > snapshotIndex, signal);
-    await this.compactEarly(signal);
+    await this.compact(signal);
     if (this.#storage.stats().snapshotIndex > snapshotIndex) {
       this.#minimalSnapshotIndex = this.#storage.stats().snapshotIndex;
     }
@@ -228,8 +242,10 @@ export class GroupSpace {
    * count towards that timeout.
    */
   async #until(isDone: () => boolean, signal: AbortSignal): Promise<boolean> {
-    for (let idleMs = 0; !isDone() && idleMs < STEP_TIMEOUT_MS; idleMs += this.#storage.isBusy ? 0 : POLL_MS) {
+    let idleMs = 0;
+    while (!isDone() && idleMs < STEP_TIMEOUT_MS) {
       await this.#clock.sleep(POLL_MS, signal);
+      if (!this.#storage.isBusy) idleMs += POLL_MS;
     }
     return isDone();
   }
@@ -248,9 +264,10 @@ export class GroupSpace {
 
     // 2. Wait until the closed segments are applied.
     const hasApplied = (): boolean => service.lastApplied >= index && !service.isRestoring;
-    // A blocked log commits nothing on a single node, so the snapshot must not wait for it.
-    if (!(await until(hasApplied)) && !this.isBlocked) {
-      // The segment may end with a change of members, which the state machine never sees.
+    const isAppliedInTime = await until(hasApplied);
+    // The segment may end with a change of members, which the state machine never sees, so give it later entries to
+    // apply. Do not try that with a blocked log: on a single node, those entries could not commit.
+    if (!isAppliedInTime && !this.isBlocked) {
       this.#logNoops(index - service.lastApplied);
       await until(hasApplied);
     }
@@ -258,40 +275,53 @@ export class GroupSpace {
     const stateBytes = this.#stateBytes;
     const applied = service.lastApplied;
 
-    // 3. Take the snapshot. If the segments are not applied yet, it cannot free them, and two cases speak against it.
-    // A larger snapshot that leaves the segment in place could take the room of the one that would free it.
-    const grows = this.neededBytes > storage.stats().snapshotBytes + OVERHEAD_BYTES;
-    // A snapshot in the middle of a long replay would leave the rest to be replayed at the next start.
-    const isReplaying = this.replay.loading !== null && this.group.raft.stateSize() >= LONG_LOG_BYTES;
-    const skipsSnapshot = service.isRestoring || (!isComplete && !this.isBlocked && (grows || isReplaying));
-    // Try twice, because the first call may only have waited for an earlier snapshot that then found no room. A skipped
-    // snapshot does not count as a lack of room.
-    const hasRoom = skipsSnapshot || (await this.#trySnapshot()) || (await this.#trySnapshot());
+    // 3. Take the snapshot.
+    let snapshot: "skipped" | "saved" | "no room" = "skipped";
+    if (this.#shouldSnapshot(isComplete)) {
+      snapshot = await this.#trySnapshot();
+      // The first call may only have waited for an earlier snapshot that then found no room.
+      if (snapshot === "no room") snapshot = await this.#trySnapshot();
+    }
     await until(() => !this.isSaving);
 
-    // 4. Record the outcome. "no room" means that either the snapshot or the new segment has found no space.
-    const lacksRoom = !hasRoom || storage.closedIndex === null;
-    const outcome = lacksRoom ? "no room" : isComplete ? "freed" : "behind";
+    // 4. Record the outcome.
+    const hasNewSegment = storage.closedIndex !== null;
+    let outcome: Outcome = isComplete ? "freed" : "behind";
+    if (snapshot === "no room" || !hasNewSegment) outcome = "no room";
+
     const nowMs = this.#clock.now();
-    const retryAtMs = nowMs + (hasRoom ? 0 : Math.max(MIN_RETRY_MS, RETRY_FACTOR * (nowMs - begunMs)));
+    const backoffMs = snapshot === "no room" ? Math.max(MIN_RETRY_MS, RETRY_FACTOR * (nowMs - begunMs)) : 0;
     // Entries that were written meanwhile count towards the next compaction.
     const fileBytes = outcome === "freed" ? storage.stats().snapshotBytes : this.fileBytes;
-    this.#last = { outcome, fileBytes, stateBytes, applied, retryAtMs };
+    this.#last = { outcome, fileBytes, stateBytes, applied, retryAtMs: nowMs + backoffMs };
     this.#compactedIndex = this.#snapshotIndex;
   }
 
+  /** Whether a compaction takes its snapshot. `isComplete` says whether the closed segments are applied. */
+  #shouldSnapshot(isComplete: boolean): boolean {
+    const { raft, service } = this.group;
+    if (service.isRestoring) return false;
+    if (isComplete || this.isBlocked) return true;
+
+    // This snapshot cannot free the segments. If it is larger than the last, it could take the room of the one that
+    // can.
+    const grows = this.neededBytes > this.#storage.stats().snapshotBytes + OVERHEAD_BYTES;
+    // A snapshot in the middle of a long replay would leave the rest to be replayed at the next start.
+    const isReplaying = this.replay.loading !== null && raft.stateSize() >= LONG_LOG_BYTES;
+    return !grows && !isReplaying;
+  }
+
   /**
-   * Logs no-op entries, because a segment can be deleted only once the log has passed its highest index, truncated
-   * entries included.
+   * Logs no-op entries, so that the next snapshot gets a higher index. A segment can be deleted only once a snapshot
+   * reaches the highest index that was ever written to it, even if that entry has been truncated since.
    */
   #logNoops(count: number): void {
     const logNoop = (): Promise<unknown> => this.group.integrity.logNoop().catch(ignoreExpected);
     Promise.all(Array.from({ length: Math.min(count, MAX_NOOPS) }, logNoop)).catch(this.#report);
   }
 
-  /** Takes a snapshot. Resolves to false if the disk has no room for it. */
-  async #trySnapshot(): Promise<boolean> {
-    this.allowsPlainSnapshot = true;
+  async #trySnapshot(): Promise<"saved" | "no room"> {
+    this.isInOwnSnapshot = true;
     let hasRoom = true;
     try {
       await this.group.snapshot();
@@ -299,7 +329,7 @@ export class GroupSpace {
       if (!(error instanceof DiskFullError)) throw error;
       hasRoom = false;
     }
-    this.allowsPlainSnapshot = false;
-    return hasRoom;
+    this.isInOwnSnapshot = false;
+    return hasRoom ? "saved" : "no room";
   }
 }

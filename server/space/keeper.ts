@@ -30,10 +30,6 @@ export const TICK_MS = 500;
 /**
  * The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few
  * writes.
- *
- * A quarter of a margin (about 3 % of the snapshots, and at least 64 KiB) serves throughout this file as the smallest
- * amount that matters. It is the slack that a snapshot gets beyond its estimate, the least that a compaction should
- * free, and the most that the log may write between two checks while space is tight.
  */
 const MARGIN_FRACTION = 1 / 8;
 const MIN_MARGIN_BYTES = 256 << 10;
@@ -42,6 +38,7 @@ const MIN_MARGIN_BYTES = 256 << 10;
  * checks.
  */
 const AMPLE_BYTES = 256 << 20;
+/** While space is ample, the keeper checks it at every tick, and whenever the logs have written this much. */
 const AMPLE_CHECK_BYTES = 32 << 20;
 /** While space is ample, the reserve grows by at most this much per check, which leaves the disk to the log. */
 const AMPLE_GROWTH_BYTES = 8 << 20;
@@ -78,6 +75,17 @@ export interface KeeperOptions {
   readonly onChange: (isTick: boolean) => void;
 }
 
+/** The figures of one check, in bytes, while space is tight. */
+interface Balance {
+  /** The size of the next snapshots, and of one margin, when the check began. */
+  readonly needed: number;
+  readonly margin: number;
+  /** The space for the pending writes. */
+  readonly wanted: number;
+  /** What the reserve has beyond the snapshots and both margins. It is negative if the reserve lacks some of those. */
+  spare: number;
+}
+
 /**
  * The keeper runs one check of the space at a time:
  *
@@ -95,7 +103,8 @@ export class SpaceKeeper {
   /** If the last check could not make room for all pending writes: the size of the largest write that fits. */
   largestWrite = Infinity;
   readonly groups: GroupSpace[] = [];
-  readonly kept: KeptFiles[] = [];
+  /** The files that repairs have kept, by directory. */
+  readonly keptFiles: KeptFiles[] = [];
   readonly #options: KeeperOptions;
   readonly #stopped = new AbortController();
   #timer: TimerHandle | undefined;
@@ -125,9 +134,11 @@ export class SpaceKeeper {
 
     reserve.logFloor = (path, bytes) => (this.#commitsSnapshot(path, bytes) ? 0 : this.#logFloor());
     reserve.maxSnapshotBytes = () => {
+      // The reserve is sized for ordinary snapshots, so they may draw on it freely. One with a large history gets only
+      // as much as an ordinary one would need, and must find the rest in the free space.
+      if (!this.#keepsLargeHistory) return Infinity;
       const needed = this.#neededBytes();
-      // A snapshot that its history makes larger than estimated must use the free space, and not drain the reserve.
-      return this.#keepsLargeHistory ? needed + marginOf(needed) / 4 : Infinity;
+      return needed + slackOf(needed);
     };
     reserve.onShortage = () => {
       this.#lastFailedWriteAtMs = clock.now();
@@ -159,10 +170,10 @@ export class SpaceKeeper {
   }
 
   /**
-   * Puts the keeper to rest when a store closes: it stops, and trims the reserve to the snapshots and one margin. A
-   * closed store writes nothing, and so needs no second margin. @throws the disk's error
+   * Stops, and trims the reserve to the snapshots and one margin. It is for a store that closes, which writes nothing
+   * more, and so needs no second margin. @throws the disk's error
    */
-  async rest(): Promise<void> {
+  async stopAndTrim(): Promise<void> {
     this.stop();
     const needed = this.#neededBytes();
     if (!this.isTight) await this.#options.reserve.trim(needed + marginOf(needed));
@@ -174,12 +185,12 @@ export class SpaceKeeper {
     return !this.isTight || this.#options.reserve.bytes >= needed + marginOf(needed) + WRITE_FACTOR * bytes;
   }
 
-  /**
-   * By how much the state can grow before the disk is full. The budget must hold two sets of snapshots and two margins.
-   */
+  /** By how much the state can grow before the disk is full. */
   get roomBytes(): number {
     if (this.#budgetBytes === Infinity) return Infinity;
-    const half = this.kept.reduce((sum, { freeableBytes }) => sum + freeableBytes, this.#budgetBytes) / 2;
+    const keptBytes = this.keptFiles.reduce((sum, { freeableBytes }) => sum + freeableBytes, 0);
+    // The space must hold two sets of snapshots and two margins, so each half holds the state and its margin.
+    const half = (this.#budgetBytes + keptBytes) / 2;
     const largestState = Math.min(half - MIN_MARGIN_BYTES, half / (1 + MARGIN_FRACTION));
     return Math.max(0, Math.floor(largestState - this.#neededBytes()));
   }
@@ -191,21 +202,23 @@ export class SpaceKeeper {
   fitsHistory(bytes: number): boolean {
     if (!this.#isLargeHistory(bytes)) return true;
     const needed = this.#neededBytes();
-    return !this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + marginOf(needed));
+    const snapshotBytes = bytes + needed + marginOf(needed);
+    // The snapshot may take at most half of the free space.
+    return !this.#isDistrusted() && this.#freeBytes >= 2 * snapshotBytes;
   }
 
   /**
-   * Returns the same as `fitsHistory`, but has an effect too, so call it only for a snapshot that begins now. It
-   * records whether that snapshot holds a large history, which limits its use of the reserve (`maxSnapshotBytes`).
+   * Decides whether a snapshot that begins now holds a history of this size. It records the decision, because a large
+   * history limits that snapshot's use of the reserve.
    */
-  hasRoomForHistory(bytes: number): boolean {
+  admitHistory(bytes: number): boolean {
     const fits = this.fitsHistory(bytes);
     this.#keepsLargeHistory = fits && this.#isLargeHistory(bytes);
     return fits;
   }
 
   #isLargeHistory(bytes: number): boolean {
-    return bytes > marginOf(this.#neededBytes()) / 4;
+    return bytes > slackOf(this.#neededBytes());
   }
 
   /**
@@ -214,19 +227,19 @@ export class SpaceKeeper {
    * snapshot that can. A compaction closes the segment first, so even `kvraft snapshot` can then take a few seconds
    * more.
    *
-   * Returns undefined if the caller should take its plain snapshot. Otherwise it returns one of these promises,
-   * which never reject:
-   * - the group's `plannedCompaction`, if the disk has room and a compaction is about to run anyway;
-   * - a new compaction;
-   * - a resolved promise, if a compaction would free too little. A snapshot that is merely due is then put off.
+   * Returns undefined if the caller should take its plain snapshot. Otherwise the caller awaits the promise instead,
+   * which never rejects.
    */
   compactInstead(group: GroupSpace): Promise<void> | undefined {
+    if (group.isInOwnSnapshot) return undefined;
+
     // A follower applies entries before it has stored them, so its files may be smaller than its log.
     const logBytes = Math.max(group.logBytes, group.group.raft.stateSize());
-    if (group.allowsPlainSnapshot) return undefined;
+    // With enough room, a plain snapshot is fine, unless a compaction is about to run anyway.
     if (logBytes <= this.roomBytes) return group.plannedCompaction;
 
-    const isWorthIt = group.mayFree(marginOf(this.#neededBytes()) / 4, /* isStrict */ false);
+    // If a compaction would free too little, nothing runs. A snapshot that is merely due is then put off.
+    const isWorthIt = group.mayFree(slackOf(this.#neededBytes()), "lenient");
     return isWorthIt ? this.#compactInBackground(group) : Promise.resolve();
   }
 
@@ -273,8 +286,10 @@ export class SpaceKeeper {
     this.#freeBytes = freeBytes ?? Infinity;
     this.#budgetBytes = this.#freeBytes + this.#options.reserve.heldBytes + this.#fileBytes();
     this.isTight = this.#isDistrusted() || (freeBytes ?? 0) < AMPLE_BYTES + 2 * needed;
-    this.#checkAfterBytes = this.isTight ? marginOf(needed) / 4 : AMPLE_CHECK_BYTES;
-    // A snapshot cannot free a segment that ends with an unapplied entry, so the disk must be able to spare one.
+    this.#checkAfterBytes = this.isTight ? slackOf(needed) : AMPLE_CHECK_BYTES;
+
+    // A snapshot cannot free a log segment that ends with an unapplied entry. So keep the segments small enough that
+    // the disk has room for one that stays.
     for (const group of this.groups) group.limitSegments(Math.max(marginOf(needed), this.roomBytes));
   }
 
@@ -284,6 +299,7 @@ export class SpaceKeeper {
    */
   async #check(): Promise<void> {
     const { clock, demand, reserve } = this.#options;
+    const { signal } = this.#stopped;
     const freeBytes = await reserve.freeBytes();
     this.#updateFigures(freeBytes);
     const needed = this.#neededBytes();
@@ -291,89 +307,112 @@ export class SpaceKeeper {
     // A file system without a fixed size reports Infinity, and needs no reserve.
     if (!this.isTight) return this.#resizeGradually(freeBytes === Infinity ? 0 : needed + 2 * margin);
 
-    // `wanted` is the space for the pending writes. `spare` is what the reserve has beyond the snapshots and both
-    // margins, and is negative if it lacks some of those. So `spare >= wanted` means that the writes leave both margins
-    // whole, and `spare >= wanted - margin` that they leave one.
-    const wanted = WRITE_FACTOR * demand();
-    let spare = await this.#fill(wanted);
+    const balance: Balance = { needed, margin, wanted: WRITE_FACTOR * demand(), spare: 0 };
+    await this.#fill(balance);
     // A node in the state "ok" stays there while it has one of its two margins left. A node that was short must regain
     // both.
-    if (this.state === "ok" && !this.#isBlocked() && spare >= wanted - margin) {
+    if (this.state === "ok" && !this.#isBlocked() && leavesOneMargin(balance)) {
       this.largestWrite = Infinity;
       this.#compactEarly(freeBytes ?? Infinity, margin);
-      // After a shortage, another program may be waiting for any space that is freed.
-      if (spare - wanted >= MIN_FREED_BYTES && !this.#isDistrusted()) await this.#trim(needed + 2 * margin + wanted);
+      // Give a surplus back, unless there has just been a shortage: another program might take that space at once.
+      const hasSurplus = balance.spare - balance.wanted >= MIN_FREED_BYTES;
+      if (hasSurplus && !this.#isDistrusted()) await this.#trim(needed + 2 * margin + balance.wanted);
       return;
     }
 
-    const deleteKeptFiles = async (): Promise<void> => {
-      for (const kept of this.kept) {
-        if (spare >= wanted && !this.#isBlocked()) return;
-        if (!(await kept.giveUp(this.#stopped.signal))) continue;
-        this.#deletedKeptFilesAtMs = clock.now();
-        for (const group of this.groups) group.endBackoff();
-        spare = await this.#fill(wanted);
-      }
-    };
-
     // Stage 1: delete the files that repairs have kept. That is cheaper than a snapshot, and may make the room for one.
-    if (this.kept.some(({ freeableBytes }) => freeableBytes > 0)) {
+    if (this.keptFiles.some(({ freeableBytes }) => freeableBytes > 0)) {
       if (this.state === "ok") this.#enter("freeing");
-      await deleteKeptFiles();
+      await this.#deleteKeptFiles(balance);
     }
 
     // Stage 2: compact the logs, the largest first. A full node counts only the space that a compaction is sure to
     // free.
-    const isStrict = this.state === "full";
+    const estimate = this.state === "full" ? "strict" : "lenient";
     for (const group of this.groups.toSorted((a, b) => b.logBytes - a.logBytes)) {
-      if (spare >= wanted && !this.#isBlocked()) break;
-      // A compaction is worth it if it frees a quarter of a margin, or all that is missing if that is less.
-      const worthBytes = Math.min(margin / 4, spare < wanted ? wanted - spare : Infinity);
-      if (!group.mayFree(worthBytes, isStrict)) continue;
+      if (this.#hasEnough(balance)) break;
+      if (!group.mayFree(leastWorthFreeing(balance), estimate)) continue;
+
       if (this.state === "ok") this.#enter("freeing");
       this.#logsMayEmptyReserve = false;
       // Catch errors here, because `#checkWhileDue` would answer one by admitting all writes. The other groups could
       // then outgrow the space for their next snapshots.
-      await group
-        .compact(this.#stopped.signal)
-        .catch(reportTo(this.#options, "compacting a log has failed", this.#stopped.signal));
-      this.#stopped.signal.throwIfAborted();
-      spare = await this.#fill(wanted);
+      await group.compactFully(signal).catch(reportTo(this.#options, "compacting a log has failed", signal));
+      signal.throwIfAborted();
+      await this.#fill(balance);
       // Progress restarts the grace period, which on a slow disk is shorter than one compaction.
       if (group.outcome === "freed") this.#graceStartMs = clock.now();
     }
     // The snapshots may have finished a repair, which has set more files aside.
-    await deleteKeptFiles();
+    await this.#deleteKeptFiles(balance);
 
     // Stage 3: close deleted snapshots that are still open. This comes last, because a follower that is receiving one
     // must then start over.
-    if (spare < wanted) {
+    if (!leavesBothMargins(balance)) {
       for (const group of this.groups) await group.closeSuperseded();
-      spare = await this.#fill(wanted);
+      await this.#fill(balance);
     }
 
-    // Nothing more can be freed now, so decide what the gate may admit, and the node's state.
-    // The space of deleted files may let a snapshot succeed that has failed before.
-    const mayFreeMore =
-      clock.now() < this.#deletedKeptFilesAtMs + GRACE_MS || this.kept.some(({ isPending }) => isPending);
-    const fits = spare >= 0 && !this.#isBlocked();
-    this.#logsMayEmptyReserve ||= this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
+    this.#concludeCheck(balance);
+  }
+
+  #hasEnough(balance: Balance): boolean {
+    return leavesBothMargins(balance) && !this.#isBlocked();
+  }
+
+  /** Deletes the files that repairs have kept, one directory after another, until there is enough space. */
+  async #deleteKeptFiles(balance: Balance): Promise<void> {
+    for (const directory of this.keptFiles) {
+      if (this.#hasEnough(balance)) return;
+      const hasDeleted = await directory.deleteIfSafe(this.#stopped.signal);
+      if (!hasDeleted) continue;
+
+      this.#deletedKeptFilesAtMs = this.#options.clock.now();
+      for (const group of this.groups) group.endBackoff();
+      await this.#fill(balance);
+    }
+  }
+
+  /** Decides what the gate may admit, and the node's state, once nothing more can be freed for now. */
+  #concludeCheck(balance: Balance): void {
+    const { clock, isDispensable } = this.#options;
+
+    // Kept files may still make room: those that wait for a confirmation, and those that were just deleted, whose space
+    // may let a failed snapshot succeed.
+    const hasJustDeleted = clock.now() < this.#deletedKeptFilesAtMs + GRACE_MS;
+    const expectsSpace = hasJustDeleted || this.keptFiles.some(({ isPending }) => isPending);
+    const isReserveWhole = balance.spare >= 0;
+    const isOk = isReserveWhole && !this.#isBlocked();
+
+    // No stage has unblocked this log, and its group cannot commit without it. So use the last resort.
+    this.#logsMayEmptyReserve ||= this.groups.some((group) => group.isBlocked && !isDispensable(group));
+
     // A write may use the spare bytes and one margin (see `covers`). The gate refuses a larger one for good, so set no
     // limit if all pending writes fit, or if more space may soon be free.
-    this.largestWrite = mayFreeMore || spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
-    if (fits) return this.#enter("ok");
+    const usableBytes = balance.spare + balance.margin;
+    this.largestWrite = expectsSpace || leavesOneMargin(balance) ? Infinity : usableBytes / WRITE_FACTOR;
 
+    if (isOk) return this.#enter("ok");
     if (this.state === "ok") this.#enter("freeing");
+
+    const isInGrace = this.#mayBeTemporary(balance) && clock.now() < this.#graceStartMs + GRACE_MS;
+    // A replica that is "behind" has yet to apply its log, so a later compaction may free more.
+    const isBehind = this.groups.some(({ outcome }) => outcome === "behind");
+    if (!isInGrace && !expectsSpace && !isBehind) this.#enter("full");
+  }
+
+  /** Whether a shortage may end by itself. The node then gets a grace period before it is "full". */
+  #mayBeTemporary(balance: Balance): boolean {
     // Entries that arrived during the compaction leave more for the next one to free.
     const freeableBytes = this.groups.reduce((sum, group) => sum + group.freeableBytes, 0);
-    // The node gets a grace period before it is "full" if the shortage may end by itself. The three cases are:
-    // - The reserve does not even hold the snapshots, as when another program has filled the disk first.
-    // - The reserve is complete, so a blocked log may only have yet to retry its write.
-    // - The next compaction would free what is missing.
-    const mayBeTemporary = reserve.bytes < needed || spare >= wanted || (spare < 0 && freeableBytes >= -spare);
-    const isInGrace = mayBeTemporary && clock.now() < this.#graceStartMs + GRACE_MS;
-    // The outcome "behind" means that a replica has yet to apply its log, so a later compaction may free more.
-    if (!isInGrace && !mayFreeMore && !this.groups.some(({ outcome }) => outcome === "behind")) this.#enter("full");
+    const missingBytes = -balance.spare;
+    if (missingBytes > 0 && freeableBytes >= missingBytes) return true;
+
+    // The reserve does not even hold the snapshots, as when another program has filled the disk first.
+    if (this.#options.reserve.bytes < balance.needed) return true;
+
+    // If the reserve is complete, a blocked log may only have yet to retry its write.
+    return leavesBothMargins(balance);
   }
 
   /** Moves the reserve towards `bytes` in the background. */
@@ -395,16 +434,13 @@ export class SpaceKeeper {
     if (reserve.bytes > 2 * Math.max(bytes, this.#fileBytes())) await reserve.trim(bytes);
   }
 
-  /**
-   * Fills the reserve for the snapshots, two margins and `extra`. Returns the bytes that it has beyond the snapshots
-   * and the margins, which are negative if it falls short.
-   */
-  async #fill(extra: number): Promise<number> {
+  /** Fills the reserve for the snapshots, two margins and the pending writes, and updates `balance.spare`. */
+  async #fill(balance: Balance): Promise<void> {
     const { reserve } = this.#options;
     const needed = this.#neededBytes();
     const bytes = needed + 2 * marginOf(needed);
-    await reserve.fill(bytes + extra);
-    return reserve.bytes - bytes;
+    await reserve.fill(bytes + balance.wanted);
+    balance.spare = reserve.bytes - bytes;
   }
 
   /** Frees a large log before it uses up the space in which a snapshot can be taken while writes go on. */
@@ -413,7 +449,7 @@ export class SpaceKeeper {
       const { logBytes, neededBytes } = group;
       const worthBytes = Math.max(neededBytes, margin);
       const isRoomy = freeBytes >= neededBytes + HEADROOM_FACTOR * logBytes;
-      if (logBytes < worthBytes || isRoomy || !group.mayFree(worthBytes, /* isStrict */ false)) continue;
+      if (logBytes < worthBytes || isRoomy || !group.mayFree(worthBytes, "lenient")) continue;
       void this.#compactInBackground(group);
     }
   }
@@ -422,7 +458,7 @@ export class SpaceKeeper {
   #compactInBackground(group: GroupSpace): Promise<void> {
     const { signal } = this.#stopped;
     const report = reportTo(this.#options, "compacting a log early has failed", signal);
-    return group.compactEarly(signal).catch(ignoreExpected).catch(report);
+    return group.compact(signal).catch(ignoreExpected).catch(report);
   }
 
   #fileBytes(): number {
@@ -452,10 +488,10 @@ export class SpaceKeeper {
   #logFloor(): number {
     if (!this.isTight || this.#logsMayEmptyReserve) return 0;
     const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
-    // Files that a repair has kept may have to wait for a comparison of the replicas, which needs a log entry. Their
-    // space then serves the next snapshot.
-    const kept = this.kept.reduce((sum, { expendableBytes }) => sum + expendableBytes, 0);
-    return Math.max(0, needed + Math.ceil(marginOf(needed) / 4) - kept);
+    // The logs may use as much more as the kept files take. Deleting those files will make that room again, and their
+    // deletion may itself wait for a log entry: the one at which the replicas compare their states (kept-files.ts).
+    const kept = this.keptFiles.reduce((sum, { expendableBytes }) => sum + expendableBytes, 0);
+    return Math.max(0, needed + Math.ceil(slackOf(needed)) - kept);
   }
 
   #enter(state: DiskSpace): void {
@@ -479,4 +515,27 @@ export class SpaceKeeper {
 
 function marginOf(neededBytes: number): number {
   return Math.max(MIN_MARGIN_BYTES, Math.ceil(neededBytes * MARGIN_FRACTION));
+}
+
+/**
+ * Returns the smallest amount that matters: a quarter of a margin, which is about 3 % of the snapshots and at least 64
+ * KiB. A snapshot may exceed its estimate by this much, and a compaction should free at least this much.
+ */
+function slackOf(neededBytes: number): number {
+  return marginOf(neededBytes) / 4;
+}
+
+/** Whether the reserve would still have both margins after the pending writes. */
+function leavesBothMargins({ spare, wanted }: Balance): boolean {
+  return spare >= wanted;
+}
+
+function leavesOneMargin({ spare, wanted, margin }: Balance): boolean {
+  return spare >= wanted - margin;
+}
+
+/** A compaction is worth it if it frees the slack, or all that is missing if that is less. */
+function leastWorthFreeing({ needed, spare, wanted }: Balance): number {
+  const missing = wanted - spare;
+  return missing > 0 ? Math.min(slackOf(needed), missing) : slackOf(needed);
 }

@@ -3,8 +3,8 @@
 // says which repair that was, so a restart forgets nothing.
 //
 // The node deletes the files of a scrub or a rebuild when it is short of space, but only after it has read their
-// replacement back. After a rebuild, the other replicas must also have confirmed the new state. Any other kept file may
-// be the last copy of its data.
+// replacement back. After a rebuild, the other replicas must also have confirmed the new state. Files that were set
+// aside for another reason, as when the whole node was replaced, may be the last copy of their data.
 //
 // So a file is "expendable" if it is of a kind that the node may ever delete, and "freeable" if it is expendable and
 // waits for no confirmation. Only an operator deletes the others.
@@ -68,13 +68,13 @@ export class KeptFiles {
     return sizeOfAll(this.#expendable);
   }
 
-  /** The size of the files that `giveUp` would delete now. It is 0 while a confirmation is missing. */
+  /** The size of the files that `deleteIfSafe` would delete now. It is 0 while a confirmation is missing. */
   get freeableBytes(): number {
     const files = this.#expendable;
-    return files.length === 0 || this.#lacksConfirmation(files) ? 0 : sizeOfAll(files);
+    return files.length === 0 || this.#isReplacementInDoubt(files) ? 0 : sizeOfAll(files);
   }
 
-  /** Whether `giveUp` has had to keep files, and may soon succeed. */
+  /** Whether `deleteIfSafe` has had to keep files, and may soon succeed. */
   get isPending(): boolean {
     return this.#wait !== undefined && this.#options.clock.now() < this.#wait.sinceMs + MAX_WAIT_MS;
   }
@@ -88,7 +88,8 @@ export class KeptFiles {
     const known = new Map(this.files.map(({ name, bytes }) => [name, bytes]));
     const names = await disk.list(dir).catch(() => [...known.keys()]);
     const files: KeptFile[] = [];
-    // A group's name has no dot, but may begin like that of a kept file.
+    // The node's own directory also holds one directory for each group, whose name may begin like a kept file's. Only a
+    // file's name has a dot.
     for (const name of names.filter((each) => each.startsWith(KEPT_PREFIX.any) && each.includes(".")).sort()) {
       const path = this.#directory.pathOf(name);
       files.push({ name, path, bytes: known.get(name) || (await fileSize(disk, path).catch(() => 0)) });
@@ -98,10 +99,10 @@ export class KeptFiles {
   }
 
   /**
-   * Gives up the expendable files: deletes them if their replacement is known to be good, and resolves to whether it
+   * Deletes the expendable files if their replacement is known to be good, and resolves to whether it
    * has done so. If a confirmation is missing, it asks for one instead. It logs its errors.
    */
-  async giveUp(signal: AbortSignal): Promise<boolean> {
+  async deleteIfSafe(signal: AbortSignal): Promise<boolean> {
     const { clock, dir, logger, replica } = this.#options;
     if (replica === undefined) return false;
     await this.survey();
@@ -116,8 +117,9 @@ export class KeptFiles {
     );
 
     const nowMs = clock.now();
-    const wait = (this.#wait ??= { sinceMs: nowMs, compareAtMs: nowMs });
-    if (this.#lacksConfirmation(files)) {
+    this.#wait ??= { sinceMs: nowMs, compareAtMs: nowMs };
+    const wait = this.#wait;
+    if (this.#isReplacementInDoubt(files)) {
       if (nowMs < wait.compareAtMs) return false;
       // Each pause adds half of the time waited so far, so the pauses grow exponentially.
       wait.compareAtMs = nowMs + Math.min(MIN_COMPARE_MS + (nowMs - wait.sinceMs) / 2, MAX_COMPARE_MS);
@@ -126,8 +128,10 @@ export class KeptFiles {
     }
 
     try {
+      const isIntact = await readsBack(replica.storage, signal);
       // Another rebuild may have begun during the read.
-      if (!(await readsBack(replica.storage, signal)) || this.#lacksConfirmation(files)) return false;
+      if (!isIntact || this.#isReplacementInDoubt(files)) return false;
+
       const names = files.map(({ name }) => name);
       await this.#directory.removeNow(names);
       logger.warn(
@@ -149,13 +153,14 @@ export class KeptFiles {
   #isExpendable(file: KeptFile): boolean {
     const group = this.#options.replica?.group;
     if (group === undefined) return false;
-    // A rebuilt replica is confirmed when it agrees with replicas that are no copies of each other. That comparison is
-    // the feature "independentWitnesses". Without it, no confirmation ever comes, so the old files must stay.
+    // A rebuilt replica is a copy of another, so agreeing with that one proves nothing. The comparison that allows for
+    // this is the feature "independentWitnesses". Without it, no confirmation ever comes, so the old files must stay.
     if (isOfRebuild(file)) return supports(group.service.versions.cluster, "independentWitnesses");
     return file.name.startsWith(KEPT_PREFIX.scrub);
   }
 
-  #lacksConfirmation(files: readonly KeptFile[]): boolean {
+  /** Whether the replica has failed, is being rebuilt, or was rebuilt and is not confirmed yet. */
+  #isReplacementInDoubt(files: readonly KeptFile[]): boolean {
     const group = this.#options.replica?.group;
     if (group === undefined || group.failure !== null || group.service.isRebuilding) return true;
     return files.some(isOfRebuild) && !group.integrity.isConfirmed;

@@ -25,8 +25,8 @@ const SETTLE_MS = 5000;
 const CHECK_AFTER_BYTES = 32 << 10;
 /** The minimum time between two early snapshots on disk, because each takes several syncs, however small it is. */
 const MIN_INTERVAL_MS = 200;
-/** A log of this fraction of its snapshot's size always gets a new snapshot. */
-const CERTAIN_FRACTION = 1 / 2;
+/** The log at a start is long if it has `LONG_LOG_BYTES`, and at least this fraction of its snapshot's size. */
+const LONG_LOG_FRACTION = 1 / 2;
 /** Smaller files hold too few commands and keys for the rule `replay`. */
 const MIN_FILE_BYTES = 512 << 10;
 const POLL_MS = 10;
@@ -52,6 +52,15 @@ export interface PlannerOptions {
   readonly report: (error: unknown) => void;
 }
 
+/** The planner keeps this while the files are oversized. */
+interface Oversized {
+  /** When the next attempt to shrink the files may begin, and how long the wait for it is. */
+  dueAtMs: number;
+  waitMs: number;
+  /** The log's last index when the files were first found oversized. */
+  readonly lastIndex: number;
+}
+
 export class SnapshotPlanner {
   /** Whether the snapshot after the replay is being written, or may still begin. */
   owesSnapshot = false;
@@ -63,8 +72,7 @@ export class SnapshotPlanner {
   #checkedBytes = 0;
   /** When the next early snapshot may begin. It is Infinity while one runs. */
   #earlyAtMs = -Infinity;
-  /** Set while the files are oversized: when they are due, and where the log ended when that began. */
-  #oversized: { dueAtMs: number; waitMs: number; readonly lastIndex: number } | undefined;
+  #oversized: Oversized | undefined;
   /** By how much the last snapshot exceeded `liveBytesOf`, which omits, for example, the results that sessions hold. */
   #uncountedBytes = 0;
 
@@ -73,7 +81,7 @@ export class SnapshotPlanner {
     const { files, group, takesSnapshots } = options;
     const logBytes = group.raft.stateSize();
     this.#options = options;
-    this.#hadLongLog = logBytes >= Math.max(LONG_LOG_BYTES, CERTAIN_FRACTION * group.snapshotBytes);
+    this.#hadLongLog = logBytes >= Math.max(LONG_LOG_BYTES, LONG_LOG_FRACTION * group.snapshotBytes);
     if (files === undefined || !takesSnapshots || logBytes + group.snapshotBytes < MIN_FILE_BYTES) return;
 
     this.owesSnapshot = true;
@@ -92,32 +100,42 @@ export class SnapshotPlanner {
     if (Math.abs(bytes - this.#checkedBytes) < CHECK_AFTER_BYTES) return;
     this.#checkedBytes = bytes;
     // Check in a microtask, because the engine is in the middle of a step.
-    void Promise.resolve().then(() => this.checkEarly());
+    void Promise.resolve().then(() => this.snapshotEarlyIfDue());
   };
 
   /** Begins an early snapshot if one is due. Also call it periodically, for a log that is applied late. */
-  checkEarly(): void {
+  snapshotEarlyIfDue(): void {
     const { files, runtime, signal, takesEarlySnapshots } = this.#options;
     const nowMs = runtime.clock.now();
-    const plan = takesEarlySnapshots && !signal.aborted && nowMs >= this.#earlyAtMs ? this.#ask(RULES.early) : null;
+    if (!takesEarlySnapshots || signal.aborted || nowMs < this.#earlyAtMs) return;
+    const plan = this.#ask(RULES.early);
     if (plan === null) return;
+
     this.#earlyAtMs = Infinity;
+    // Snapshots in memory need no syncs, and so no pause between them.
     const nextMs = files === undefined ? -Infinity : nowMs + MIN_INTERVAL_MS;
     void this.#inBackground(this.#take(plan, signal).finally(() => (this.#earlyAtMs = nextMs)));
   }
 
   /** Call it periodically. @throws the signal's reason, or what the snapshot throws */
-  async checkOversized(signal: AbortSignal): Promise<void> {
+  async shrinkIfOversized(signal: AbortSignal): Promise<void> {
     const { files, group, runtime } = this.#options;
     const plan = this.#ask(RULES.oversized);
-    if (plan === null) return void (this.#oversized = undefined);
+    if (plan === null) {
+      this.#oversized = undefined;
+      return;
+    }
 
     const { appliedIndex, lastIndex } = group.raft.status();
     const nowMs = runtime.clock.now();
-    const oversized = (this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex });
-    // A state looks small until its log has been applied, which after a restart needs a leader.
-    if (nowMs < oversized.dueAtMs || appliedIndex < Math.min(oversized.lastIndex, lastIndex)) return;
-    if (files?.replay.keepsLog) return;
+    this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex };
+    const oversized = this.#oversized;
+    if (nowMs < oversized.dueAtMs) return;
+
+    // A state looks small until its log has been applied, which after a restart needs a leader. So wait for the entries
+    // that the log had when the files were found oversized, except any that have been truncated since.
+    const mustApplyIndex = Math.min(oversized.lastIndex, lastIndex);
+    if (appliedIndex < mustApplyIndex || files?.replay.keepsLog) return;
 
     // Attempts that do not help back off exponentially.
     oversized.waitMs *= 2;
@@ -136,8 +154,8 @@ export class SnapshotPlanner {
 
   /**
    * Waits for the replay's snapshot within `limits`, and then spends at most three seconds on the snapshot before
-   * closing. It then trims the reserve of preallocated disk space. A crash at any moment leaves that snapshot or the
-   * log.
+   * closing. It then trims the reserve of preallocated disk space. A crash meanwhile loses nothing, because the log
+   * stays until a snapshot has replaced it.
    * @throws TimeoutError, AbortError, or what the snapshot throws
    */
   async beforeClose(limits: CallOptions): Promise<void> {
@@ -150,7 +168,7 @@ export class SnapshotPlanner {
       if (this.owesSnapshot && limits.timeoutMs !== 0) await this.#awaitOwed(files, limits, gaveUp.signal);
       const timeoutMs = Math.min(remainingOptionsOf(clock, beganAt, limits).timeoutMs ?? Infinity, MAX_CLOSING_MS);
       if (keeper.state !== "ok" || timeoutMs <= 0) return;
-      const compacted = this.#takeClosing(files, timeoutMs, gaveUp.signal).then(() => keeper.rest());
+      const compacted = this.#takeClosing(files, timeoutMs, gaveUp.signal).then(() => keeper.stopAndTrim());
       await withDeadline(clock, "the snapshot before closing", { ...limits, timeoutMs }, compacted);
     } finally {
       gaveUp.abort();
@@ -188,9 +206,9 @@ export class SnapshotPlanner {
     const { group, kv, runtime } = this.#options;
     if (!files.takesSnapshots || group.failure !== null || kv.isRestoring) return;
 
-    // If a compaction is in progress, `compactEarly` only waits for it. Decide afterwards whether another is needed,
+    // If a compaction is in progress, `compact` only waits for it. Decide afterwards whether another is needed,
     // because that snapshot lacks the latest writes and deletes.
-    if (files.isCompacting) await files.compactEarly(signal);
+    if (files.isCompacting) await files.compact(signal);
 
     // Take no snapshot during the replay, when the state looks smaller than it is. But do not require that every later
     // entry is applied too: while a key has a TTL, the leader keeps logging checkpoints, so one may always be in
@@ -198,9 +216,10 @@ export class SnapshotPlanner {
     if (files.replay.keepsLog) return;
 
     // The keys of a large delete count towards the state's size until they are garbage-collected, so finish that first.
-    // Each call collects one slice, and returns whether none is left.
-    const collectSlice = (): boolean => kv.isReadable && !kv.store.work();
-    if (!collectSlice()) await poll(runtime.clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, collectSlice);
+    const isCollected = collectSlice(kv);
+    if (!isCollected) {
+      await poll(runtime.clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, () => collectSlice(kv));
+    }
 
     const plan = this.#ask((facts) => RULES.closing(facts, timeoutMs));
     if (plan !== null) await this.#take(plan, signal);
@@ -210,8 +229,8 @@ export class SnapshotPlanner {
     const { signal } = this.#options;
     await this.#until(() => this.#hasStopped || files.replay.loading === null, signal);
     const plan = this.#ask(RULES.replay);
-    // If the node has gained a member since the constructor announced a compaction, the plan is a plain snapshot. Plain
-    // snapshots wait for `plannedCompaction`, which is this very call, so withdraw it to avoid a deadlock.
+    // The constructor may have announced this call as the `plannedCompaction`, for which plain snapshots wait. If the
+    // group has gained a member since, the plan is a plain snapshot, which would then wait for itself.
     if (plan?.method === "plain") files.plannedCompaction = undefined;
     if (plan !== null) await this.#take(plan, signal);
   }
@@ -225,6 +244,7 @@ export class SnapshotPlanner {
     const { lastIncludedIndex, lastIndex } = raft.status();
     const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
     const sizes = kv.status();
+    // The uncounted bytes are part of the snapshot, so a smaller snapshot lowers them for good.
     this.#uncountedBytes = Math.min(this.#uncountedBytes, snapshotBytes);
     return rule({
       isAlone: this.#isAlone,
@@ -255,41 +275,54 @@ export class SnapshotPlanner {
 
   async #take({ hurry, method, coversLog = false }: Plan, signal: AbortSignal): Promise<void> {
     const { files, group, kv } = this.#options;
-    if (hurry && this.#hurrying++ === 0) kv[Internal.hurrySnapshots](true);
+    if (hurry) this.#beginHurry();
     try {
       if (method === "join") return await this.#until(() => !kv[Internal.isTakingSnapshot], signal);
       if (method === "plain") return await group.snapshot();
 
-      // A new snapshot needs a higher index than the last one. There may be no later entry, for example right after a
-      // restore, or if the state has shrunk only by dropping its history. A no-op entry provides one.
+      // A snapshot is taken at the last entry that the service has applied. A no-op entry moves that on, in two cases.
       const { lastIncludedIndex, lastIndex } = group.raft.status();
-      if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex)) {
-        await this.#logNoop(coversLog, signal);
+      // The last snapshot has that index already, as after a restore, or if the state has only dropped its history.
+      const lacksNewEntry = kv.lastApplied <= lastIncludedIndex;
+      // The snapshot must cover the whole log, which ends with entries that the service never sees.
+      const fallsShortOfLog = coversLog && kv.lastApplied < lastIndex;
+      if (lacksNewEntry || fallsShortOfLog) {
+        await (coversLog ? this.#logNoopAsLeader(signal) : this.#tryNoop(signal));
       }
-      await (files?.compactEarly(signal) ?? group.snapshot());
+      await (files?.compact(signal) ?? group.snapshot());
     } finally {
-      if (hurry && --this.#hurrying === 0) kv[Internal.hurrySnapshots](false);
+      if (hurry) this.#endHurry();
     }
   }
 
-  /**
-   * Logs a no-op entry. `isRequired` is set only on a lone node, and waits until it leads and has logged the entry.
-   * Otherwise the wait lasts at most a second.
-   */
-  async #logNoop(isRequired: boolean, signal: AbortSignal): Promise<void> {
-    const { group, kv, runtime } = this.#options;
-    const logNoop = (): Promise<unknown> => group.integrity.logNoop().catch(ignoreExpected);
-    if (isRequired) {
-      await this.#until(() => this.#hasStopped || group.raft.getState().isLeader, signal);
-      return void (await logNoop());
-    }
+  #beginHurry(): void {
+    this.#hurrying++;
+    if (this.#hurrying === 1) this.#options.kv[Internal.hurrySnapshots](true);
+  }
 
+  #endHurry(): void {
+    this.#hurrying--;
+    if (this.#hurrying === 0) this.#options.kv[Internal.hurrySnapshots](false);
+  }
+
+  /** Waits until this node leads, and logs a no-op entry. It is only for a lone node, which is sure to be elected. */
+  async #logNoopAsLeader(signal: AbortSignal): Promise<void> {
+    const { group } = this.#options;
+    await this.#until(() => this.#hasStopped || group.raft.getState().isLeader, signal);
+    await group.integrity.logNoop().catch(ignoreExpected);
+  }
+
+  /** Tries to log a no-op entry, for at most a second. */
+  async #tryNoop(signal: AbortSignal): Promise<void> {
+    const { group, kv, runtime } = this.#options;
     // `logNoop` may hang without a leader, so wait for its effect instead: that another entry is applied.
     const before = kv.lastApplied;
     const waiting = { intervalMs: POLL_MS, timeoutMs: NOOP_WAIT_MS, signal };
     const advanced = poll(runtime.clock, waiting, () => kv.lastApplied > before);
-    // The second promise never resolves first. It is in the race only to pass on an unexpected error of `logNoop`.
-    await Promise.race([advanced, logNoop().then(() => advanced)]);
+    const logged = group.integrity.logNoop().catch(ignoreExpected);
+    // Only an unexpected error of `logNoop` ends the wait early.
+    const rejectsEarly = logged.then(() => advanced);
+    await Promise.race([advanced, rejectsEarly]);
   }
 
   get #isAlone(): boolean {
@@ -311,4 +344,11 @@ export class SnapshotPlanner {
       if (!signal.aborted) report(error);
     });
   }
+}
+
+/** Does one slice of a store's garbage collection. Returns whether the collection is finished. */
+function collectSlice(kv: KVServer): boolean {
+  if (!kv.isReadable) return false;
+  const hasMoreWork = kv.store.work();
+  return !hasMoreWork;
 }

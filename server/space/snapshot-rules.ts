@@ -26,7 +26,7 @@ export interface Facts {
   readonly keysToPage: number;
   /** The size of the last snapshot. */
   readonly snapshotBytes: number;
-  /** The estimated size of the next snapshot, with its history (the past revisions of keys). */
+  /** The size of a new snapshot, estimated from the present state and its history (the past revisions of keys). */
   readonly nextBytes: number;
   /** The size of the last snapshot and the log together. */
   readonly fileBytes: number;
@@ -34,7 +34,7 @@ export interface Facts {
   readonly disk: {
     /** Whether the node is not short of disk space. */
     readonly isOk: boolean;
-    /** Whether the disk is nearly full, or is saving a snapshot. */
+    /** Whether the disk is saving a snapshot, or is nearly full: it has less than about 256 MiB free (keeper.ts). */
     readonly isBusy: boolean;
     /** Whether the disk has room for a snapshot that includes the history. */
     readonly fitsHistory: boolean;
@@ -58,7 +58,10 @@ export interface Plan {
 /** The heap that an entry takes beside its data. */
 const ENTRY_BYTES = 190;
 const MIN_MEMORY_BYTES = 8 << 20;
-/** The factor is high, so that early snapshots take only a small part of a busy node's time. */
+/**
+ * A log is slow if its replay would take this many times as long as loading a snapshot. That is high, so that early
+ * snapshots take only a small part of a busy node's time.
+ */
 const REPLAY_FACTOR = 12;
 /** A cluster keeps serving while a node restarts, and pays for snapshots on every node. */
 const CLUSTER_REPLAY_FACTOR = 24;
@@ -72,7 +75,7 @@ const MAX_UNAPPLIED = 1 / 4;
  *
  * For example, a snapshot would load in 50 ms. A lone node takes one when its log would need over 600 ms to replay, and
  * a node of a cluster at over 1.2 s. Either takes it sooner if the log's entries use more memory than the state and
- * history, and more than 8 MiB, which is about 44,000 entries. It takes none with less than about 256 MiB of free disk.
+ * history, and more than 8 MiB, which is about 44,000 entries.
  */
 function early(facts: Facts): Plan | null {
   const { disk, entries, isAlone, log } = facts;
@@ -80,12 +83,16 @@ function early(facts: Facts): Plan | null {
   if (facts.unapplied >= MAX_UNAPPLIED * entries) return null;
 
   const sizes = { ...facts.sizes, bytes: facts.stateBytes };
+  // Unlike `nextBytes`, this estimate never falls below the last snapshot's size.
   const expectedBytes = Math.max(facts.snapshotBytes, snapshotBytesOf(log, sizes));
   if (log.bytes < expectedBytes) return null;
 
-  // Take none if the disk is busy, if the snapshot would have to drop the history, or if the state is large. The
-  // snapshot of a large state would remove the entries that the files keep for lagging followers.
-  if (disk !== null && (disk.isBusy || !disk.fitsHistory || expectedBytes > disk.maxResidentBytes)) return null;
+  if (disk !== null) {
+    if (disk.isBusy || !disk.fitsHistory) return null;
+    // The log is larger than this snapshot, and so too large for memory. A compaction would delete its older entries
+    // from the files, and lagging followers would need a large snapshot instead.
+    if (expectedBytes > disk.maxResidentBytes) return null;
+  }
 
   // With a disk, only a bounded part of the log's data stays in memory, so only the overhead per entry counts.
   const memoryBytes = entries * ENTRY_BYTES + (disk === null ? log.bytes : 0);
@@ -143,7 +150,7 @@ const MIN_CLOSING_REPLAY_NS = 20e6;
 const WRITE_FACTOR = 2;
 
 /**
- * Lets a closing `openStore` leave files that are small and quick to load. A node of a cluster takes no such snapshot,
+ * Lets a closing `openStore` leave files that are small and quick to load. A node of a cluster never asks this rule,
  * because a follower that lags would then need it in place of a few entries.
  *
  * For example, a log would take 400 ms to replay. If a snapshot would load in 50 ms, the store takes one. If it would
@@ -153,7 +160,10 @@ const WRITE_FACTOR = 2;
 function closing(facts: Facts, timeoutMs: number): Plan | null {
   const { disk, log, sizes } = facts;
   // Without room for the history in a snapshot, only the present files still hold that history.
-  if (disk?.fitsHistory !== true || WRITE_FACTOR * loadNsOf(sizes) > timeoutMs * 1e6) return null;
+  if (disk?.fitsHistory !== true) return null;
+  const writeNs = WRITE_FACTOR * loadNsOf(sizes);
+  if (writeNs > timeoutMs * 1e6) return null;
+
   const isSlow = replayNsOf(log, sizes) > Math.max(loadNsOf(sizes), MIN_CLOSING_REPLAY_NS);
   return isSlow || oversized(facts) !== null ? { hurry: true, method: "compact" } : null;
 }

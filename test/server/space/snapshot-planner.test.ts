@@ -30,8 +30,8 @@ function modelOf(runtime, { entries = 0, logBytes = 0, fileBytes = 0, isLeader =
     [Internal.hurrySnapshots]: (isInHurry: boolean) => void (model.isInHurry = isInHurry),
   };
   const group = { kv, raft, integrity: model, failure: null, suspension: { cause: null }, snapshotBytes: 0 };
-  const compactEarly = () => new Promise<void>((resolve) => void model.endCompaction.push(resolve));
-  const files = { fileBytes, compactEarly, replay: { loading: null, keepsLog: false } };
+  const compact = () => new Promise<void>((resolve) => void model.endCompaction.push(resolve));
+  const files = { fileBytes, compact, replay: { loading: null, keepsLog: false } };
   const keeper = { state: "ok", fitsHistory: () => true };
   const { signal } = new AbortController();
   const settings = { takesSnapshots: true, takesEarlySnapshots: true };
@@ -42,7 +42,7 @@ function modelOf(runtime, { entries = 0, logBytes = 0, fileBytes = 0, isLeader =
 test("the throttle returns only when the last plan that hurries has ended", () =>
   simulate({ seed: SEED }, async (runtime) => {
     const model = modelOf(runtime, { entries: 100_000, logBytes: 5 * MIB });
-    model.planner.checkEarly();
+    model.planner.snapshotEarlyIfDue();
     await runtime.clock.sleep(100);
     const hurries = [model.isInHurry];
     for (const end of model.endCompaction) {
@@ -57,7 +57,7 @@ test("early snapshots on disk begin at least 200 ms apart", () =>
   simulate({ seed: SEED }, async (runtime) => {
     const model = modelOf(runtime, { entries: 100_000 });
     for (let ms = 0; ms < 1000; ms += 10, await runtime.clock.sleep(10)) {
-      model.planner.checkEarly();
+      model.planner.snapshotEarlyIfDue();
       model.endCompaction.at(-1)?.();
     }
     expect(model.endCompaction).toHaveLength(5);
@@ -66,9 +66,9 @@ test("early snapshots on disk begin at least 200 ms apart", () =>
 test.each([true, false])("oversized files wait a second for a no-op that hangs (the node leads: %s)", (isLeader) =>
   simulate({ seed: SEED }, async (runtime) => {
     const model = modelOf(runtime, { fileBytes: 50 * MIB, isLeader });
-    await model.planner.checkOversized(model.signal);
+    await model.planner.shrinkIfOversized(model.signal);
     await runtime.clock.sleep(5000);
-    void model.planner.checkOversized(model.signal);
+    void model.planner.shrinkIfOversized(model.signal);
     await runtime.clock.sleep(900);
     expect([model.logNoop.mock.calls.length, model.endCompaction.length]).toEqual([1, 0]);
     await runtime.clock.sleep(200);

@@ -308,7 +308,7 @@ test("a compaction frees a log that ends with a change of members", () =>
     await putAll(client.clerk, "more/", 5);
     await client.members.remove(3);
     await sleep(net, 1000);
-    await space.compactEarly(new AbortController().signal);
+    await space.compact(new AbortController().signal);
     await sleep(net, 1000);
     expect(space.logBytes).toBeLessThan(VALUE.length);
   }));
@@ -404,7 +404,7 @@ test("a long sync does not prolong the waits of a later compaction", () =>
     await sleep(net, 5000);
     timing.extraSyncMs = 0;
     const begunMs = net.runtime.clock.now();
-    await space.compactEarly(new AbortController().signal);
+    await space.compact(new AbortController().signal);
     expect(net.runtime.clock.now() - begunMs).toBeLessThan(3000);
   }));
 
@@ -474,7 +474,7 @@ test("a disk that gets tight is compacted, although the last compaction left lar
       while (kvOf(net, 1).snapshotBytes < 4.5e6) await putAll(clerk);
       const space = await spaceOf(net);
       await putAll(clerk, "key/", 1);
-      await space.compactEarly(new AbortController().signal);
+      await space.compact(new AbortController().signal);
       // This disk has no room for the history, so the next snapshot is smaller.
       limit(net, [1], 14e6);
       await sleep(net, 2000);

@@ -63,7 +63,7 @@ test.each(ENGINE_NAMES)("%s: a follower catches up from the log past an early sn
 /** Crashes a node within `maxDelayMs` of the start of its early snapshot, `count` times in all, and restarts it. */
 async function crashDuringSnapshots(net: NodeCluster, count: number, maxDelayMs: number): Promise<void> {
   const { clock, random } = net.runtime;
-  using compactions = vi.spyOn(GroupSpace.prototype, "compactEarly");
+  using compactions = vi.spyOn(GroupSpace.prototype, "compact");
   const isCompacting = (id: number): boolean =>
     (compactions.mock.contexts as GroupSpace[]).some(
       (files) => files.isCompacting && files.group === net.node(id).groupOf("kv"),

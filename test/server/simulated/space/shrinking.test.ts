@@ -153,13 +153,13 @@ test.each([
     const empty = { group: { slots: new Map() }, store: {}, status: () => ({ keys: 0, bytes: 0, historyBytes: 0 }) };
     const kv = { ...empty, lastApplied: Infinity, versions: { cluster: 1 } };
     const group = { kv, failure: null, suspension: { cause: null }, snapshotBytes: 50 * MIB, raft };
-    const compactEarly = vi.fn<() => Promise<void>>(async () => void (isFreed && status.lastIncludedIndex++));
-    const files = { fileBytes: 50 * MIB, compactEarly, replay: { loading: null, keepsLog: false } };
+    const compact = vi.fn<() => Promise<void>>(async () => void (isFreed && status.lastIncludedIndex++));
+    const files = { fileBytes: 50 * MIB, compact, replay: { loading: null, keepsLog: false } };
     const keeper = { state: "ok", fitsHistory: () => true };
     const { signal } = new AbortController();
     const planner = new SnapshotPlanner({ group, kv, files, keeper, takesSnapshots: true, runtime: { clock }, signal });
-    for (let second = 0; second < 3600; second++, await clock.sleep(1000)) await planner.checkOversized(signal);
-    expect(compactEarly).toHaveBeenCalledTimes(attempts);
+    for (let second = 0; second < 3600; second++, await clock.sleep(1000)) await planner.shrinkIfOversized(signal);
+    expect(compact).toHaveBeenCalledTimes(attempts);
   }),
 );
 
