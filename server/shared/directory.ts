@@ -62,13 +62,13 @@ export class SharedDirectory {
     for (let each = path; !existsSync(each) && each !== dirname(each); each = dirname(each)) missing.unshift(each);
     await makeDirectory(path, nodeDisk);
 
-    // If this process is root, it gives new directories to the user who owns their parent. A `kvraft` command does so
-    // for all of them. An application does so only for the innermost, node-1, so a dataDir that it creates stays
-    // root's.
+    // If this process is root, it gives new directories to the user who owns their parent, so that this user can still
+    // open the store. A `kvraft` command does so for all of them. An application does so only for the innermost,
+    // node-1, so a dataDir that it creates stays root's.
     const inheriting = isCommand ? missing : missing.slice(-1);
     inheriting.forEach(inheritOwner);
 
-    // A deployment may point a symbolic link elsewhere, and the process may change its working directory.
+    // Keep the real path, because a symbolic link or the working directory may change while the store is open.
     return new SharedDirectory(await fs.realpath(dirname(path)));
   }
 
@@ -87,7 +87,11 @@ export class SharedDirectory {
 
   /** Returns the error for calls if the store that this process has opened is no longer in the directory. */
   async goneError(): Promise<Error | undefined> {
-    if (this.incarnation === undefined || this.incarnation === (await this.identity())?.incarnation) return undefined;
+    const opened = this.incarnation;
+    if (opened === undefined) return undefined;
+    const stored = await this.identity();
+    if (stored?.incarnation === opened) return undefined;
+
     const cause = new FilesGoneError(join(this.path, FILE), "put the directory back, or open the store again");
     return errorOfFailed(cause);
   }

@@ -1,6 +1,7 @@
 // Opens a store that several processes share, for `openStore({ shared: true })`. Each call returns a handle: a Clerk
 // with a session of its own, which has no socket, and no timer while it is idle. All handles of a thread use one
-// `Participant`, which leads their calls to the store's current owner.
+// `Participant`, which leads their calls to the store's current owner: the process that runs its node. `Sharing` holds
+// the participant's settings, and a `Link` is its connection to the owner (link.ts).
 
 import {
   ClerkFacade,
@@ -12,7 +13,7 @@ import {
 } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { backgroundRuntime, emitWarning, getOrMake, Internal, ProcessRef, processWide } from "../../runtime/index.js";
-import { realRuntime, TimeoutError, type CallOptions } from "../../runtime/index.js";
+import { realRuntime, TimeoutError, type CallOptions, type Runtime } from "../../runtime/index.js";
 import { resolveLimits } from "../../transport/index.js";
 import { onlineBackup } from "../backup/online.js";
 import type { BackupOptions } from "../backup/options.js";
@@ -23,7 +24,7 @@ import { stopAfterClosing } from "../store-node.js";
 import { MAX_DIRECT_GETS } from "./direct-reads.js";
 import { SharedDirectory } from "./directory.js";
 import type { Link, Sharing } from "./link.js";
-import { Participant, type Handle } from "./participant.js";
+import { Participant, type AttachedHandle } from "./participant.js";
 
 /**
  * If another process stalls the opening for this long, the handle is returned, and its calls wait within their
@@ -33,13 +34,13 @@ const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
 /** These frequent reads cannot fail with STORE_FULL, so they skip the handler that explains that error. */
 const READS = new Set<keyof Clerk>(["get", "getJSON", "read", "entry"]);
-const WHOSE_LIMITS = "; the limits are those of ";
 
 export interface SharedOptions extends Pick<Sharing, "node" | "limits" | "isCommand"> {
   readonly dataDir: string;
   readonly warn?: ((message: string) => void) | undefined;
 }
 
+/** A handle as its program sees it. The participant sees it as an `AttachedHandle`. */
 export interface SharedHandle {
   readonly clerk: Clerk;
   /** The services of the owner's node. */
@@ -47,13 +48,21 @@ export interface SharedHandle {
   readonly backup: (options?: BackupOptions) => AsyncIterable<Uint8Array>;
 }
 
-/** The participants by directory. All copies of one release in a thread share them, and another release has its own. */
+/**
+ * Returns this thread's participants, by directory. A program may load this package more than once, as bundlers do. The
+ * copies then share the map if they are of the same release.
+ */
 const participants = (): Map<string, Participant> =>
   processWide(`sharedStores.${RELEASE}`, () => {
     const all = new Map<string, Participant>();
     process.on("beforeExit", () => all.forEach((each) => each.beforeExit()));
     return all;
   });
+
+/** Removes a participant from the map, unless a newer one has taken its place. */
+function forget(key: string, participant: Participant): void {
+  if (participants().get(key) === participant) participants().delete(key);
+}
 
 /** @throws the errors of `openStore` */
 export async function openShared(options: SharedOptions): Promise<SharedHandle> {
@@ -69,32 +78,35 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   // Reuse this thread's participant for the store, unless the store has been replaced, or all its handles are closing.
   const key = `${options.isCommand ? "command" : "application"} ${directory.path}`;
   const earlier = participants().get(key);
-  /** Removes a participant from the map, unless a newer one has taken its place. */
-  const forget = (old?: Participant): boolean => participants().get(key) === old && participants().delete(key);
-  const isStoreGone = (await earlier?.sharing.directory.goneError()) !== undefined;
-  if (isStoreGone || earlier?.isClosing === true) forget(earlier);
+  const goneError = await earlier?.sharing.directory.goneError();
+  if (earlier !== undefined && (goneError !== undefined || earlier.isClosing)) forget(key, earlier);
   const participant = getOrMake(participants(), key, () => new Participant(sharingOf(options, directory)));
 
   const warn = warnerOf(participant, options.warn ?? emitWarning);
-  const handle: Handle = { isClosing: false, onLink: (link) => warnOfLimits(options, link, warn) };
+  const handle: AttachedHandle = { isClosing: false, onLink: (link) => warnOfLimits(options, link, warn) };
   const leave = async (limits: CallOptions): Promise<void> => {
     participant.handles.delete(handle);
     if (participant.handles.size > 0) return;
-    forget(participant);
+    forget(key, participant);
     await participant.detach(limits);
   };
   participant.handles.add(handle);
   participant.attach();
   if (participant.link !== undefined) handle.onLink(participant.link);
-  await participant.processRef.during(untilOpen(participant));
+  await participant.lifecycleRef.during(untilOpen(participant));
 
-  // A lasting error (`failure`) always fails the opening. A transient one (`passingError`) does so only the first time,
-  // as it would for a store that is not shared. `incarnation` is set once this thread has had the store open.
-  const wasOpen = participant.sharing.directory.incarnation !== undefined;
-  const failure = participant.failure ?? (wasOpen ? undefined : participant.passingError);
+  const failure = openingErrorOf(participant);
   if (failure === undefined) return handleOf(participant, handle, leave, warn);
   await leave({});
   throw failure;
+}
+
+/** Returns the error with which opening another handle fails, if any. */
+function openingErrorOf({ failure, transientError, sharing }: Participant): Error | undefined {
+  if (failure !== undefined) return failure;
+  // A transient error fails the first opening, as it would for a store that is not shared. Later handles wait it out.
+  const isFirstOpening = sharing.directory.incarnation === undefined;
+  return isFirstOpening ? transientError : undefined;
 }
 
 function sharingOf(
@@ -104,8 +116,7 @@ function sharingOf(
   const runtime = {
     ...backgroundRuntime(),
     [Internal.runningJobs]: new Map(),
-    // This reference keeps the process alive while the handles have calls in flight. The participant has another one,
-    // for opening and closing.
+    // This keeps the process alive while the handles have calls in flight.
     [Internal.processRef]: new ProcessRef(realRuntime()),
   };
   return { directory, runtime, node, limits, isCommand, warn };
@@ -131,6 +142,7 @@ type Warn = (message: string, quietMs: number) => void;
 function warnerOf({ sharing, warnedAtMs }: Participant, emit: (message: string) => void): Warn {
   return (message, quietMs) => {
     const nowMs = sharing.runtime.clock.now();
+    // Warnings that differ only in a process id or a duration count as the same.
     const kind = message.replaceAll(/process \d+|\d+ ms/g, "");
     if (nowMs - (warnedAtMs.get(kind) ?? -Infinity) < quietMs) return;
     warnedAtMs.set(kind, nowMs);
@@ -154,15 +166,16 @@ function warnOfLimits({ dataDir, limits, isCommand }: SharedOptions, { owner }: 
  * and the caller's own options and heap may be ample.
  */
 function rethrowStoreFull(participant: Participant, error: unknown): never {
-  if (!(error instanceof StoreFullError) || error.message.includes(WHOSE_LIMITS)) throw error;
-  const message = `${error.message}${WHOSE_LIMITS}${participant.endOf("store").about?.().name}`;
+  const addition = "; the limits are those of ";
+  if (!(error instanceof StoreFullError) || error.message.includes(addition)) throw error;
+  const message = `${error.message}${addition}${participant.ownerName}`;
   // The stack begins with a copy of the message, so both are changed.
   throw Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
 }
 
 function handleOf(
   participant: Participant,
-  handle: Handle,
+  handle: AttachedHandle,
   leave: (limits: CallOptions) => Promise<void>,
   warn: Warn,
 ): SharedHandle {
@@ -181,7 +194,7 @@ function handleOf(
 
   let ownerAtClose: string | undefined;
   stopAfterClosing(facade, runtime.clock, (limits) => {
-    ownerAtClose = participant.endOf("store").about?.().name;
+    ownerAtClose = participant.ownerName;
     state.isClosed = true;
     return leave(limits);
   });
@@ -192,25 +205,35 @@ function handleOf(
     throw error;
   };
   const onCallError = (error: unknown): never => rethrowStoreFull(participant, error);
+  const whileClosing = (closing: Promise<unknown>): Promise<unknown> => {
+    handle.isClosing = true;
+    // Closing keeps the process alive, unless the store is closed already. Otherwise a "beforeExit" listener that calls
+    // `close` would revive the event loop, be called again, and so on forever.
+    return state.isClosed ? closing : participant.lifecycleRef.during(closing).catch(onCloseError);
+  };
 
-  // This wraps every method of the clerk. It adds those error handlers, and keeps the process alive where needed.
+  // This wraps every method of the clerk.
   facade.intercept((call, next) => {
     let result = next(call) as Promise<unknown>;
-    // `returns` is undefined for a method that returns a promise.
-    if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(onCallError);
+    const returnsPromise = call.facts.returns === undefined;
+    if (returnsPromise && !READS.has(call.name)) result = result.catch(onCallError);
 
     // The client itself keeps the process alive only during a request. A composite call, which makes several requests,
     // can be pending between them, so it needs its own reference.
     if (call.facts.isComposite) return refOfCalls.during(result);
-    if (!call.facts.closes) return result;
-
-    handle.isClosing = true;
-    // Closing keeps the process alive, unless the store is closed already. Otherwise a "beforeExit" listener that calls
-    // `close` would revive the event loop, be called again, and so on forever.
-    return state.isClosed ? result : participant.processRef.during(result).catch(onCloseError);
+    return call.facts.closes ? whileClosing(result) : result;
   });
 
   const node = untilClosed(participant.endOf("node"), state);
+  return { clerk: facade.clerk, node, backup: backupThrough(node, runtime, state) };
+}
+
+/** Returns a handle's `backup`, which treats the owner's node as a cluster of one. */
+function backupThrough(
+  node: ClientEnd,
+  runtime: Runtime,
+  state: { readonly isClosed: boolean },
+): SharedHandle["backup"] {
   const route = {
     // The timers of this runtime keep the process alive while the backup waits.
     runtime: { ...runtime, clock: realRuntime().clock },
@@ -218,5 +241,5 @@ function handleOf(
     call: <R>(_id: number, method: string, args: unknown) => node.call<R>(method, args),
     fatalError: () => (state.isClosed ? new StoppedError("the store was closed before the backup completed") : null),
   };
-  return { clerk: facade.clerk, node, backup: (options) => onlineBackup(route, options) };
+  return (options) => onlineBackup(route, options);
 }

@@ -33,8 +33,8 @@ interface Moment {
 /** The moment from which a lease's TTL counts. Usually it is that of the grant or of the last keep-alive. */
 interface Renewal extends Moment {
   /**
-   * Set only if no owner has recorded a grant or keep-alive of the lease. The moment is then when an owner found the
-   * lease in the store, and this is the last election term through which the lease is known to have had no keep-alive.
+   * Set if the moment is no real renewal, but only when an owner first found the lease in the store. The lease has had
+   * no keep-alive from then through this election term. `begin` explains why the term matters.
    */
   readonly idleThroughTerm?: number | undefined;
 }
@@ -44,8 +44,8 @@ export class LeaseLedger implements RenewalRecord {
   readonly #runtime: Runtime;
   #renewedAt = new Map<Granted["id"], Renewal>();
   #lastMoment: Moment = { wallMs: 0, uptimeMs: 0 };
-  /** False while the log is replayed, whose grants are not new. */
-  #isRecording = false;
+  /** True from `begin` until `close`. Before `begin`, the log is replayed, whose grants are not new. */
+  #hasBegun = false;
   #fd: number | undefined;
   #lines = 0;
 
@@ -80,7 +80,7 @@ export class LeaseLedger implements RenewalRecord {
       }
     }
 
-    this.#isRecording = true;
+    this.#hasBegun = true;
     this.#write(() => this.#rewrite());
   }
 
@@ -90,7 +90,7 @@ export class LeaseLedger implements RenewalRecord {
     if (then === undefined || !hasHolder(lease)) return Infinity;
     // Only `begin` can tell whether another leader has served since the line was written, and may have renewed the
     // lease.
-    if (then.idleThroughTerm !== undefined && !this.#isRecording) return Infinity;
+    if (then.idleThroughTerm !== undefined && !this.#hasBegun) return Infinity;
 
     const now = this.#now();
     // The wall clock can be set forward, so the smaller of the two elapsed times counts. If the uptime has fallen, the
@@ -101,30 +101,30 @@ export class LeaseLedger implements RenewalRecord {
 
   /** The server calls this for each grant and keep-alive. */
   onKept({ id }: Granted): void {
-    if (!this.#isRecording) return;
+    if (!this.#hasBegun) return;
     const now = this.#now();
     this.#renewedAt.set(id, now);
     this.#write(() => {
-      if (this.#fd === undefined || ++this.#lines > 2 * this.#renewedAt.size + SPARE_LINES) {
-        this.#rewrite();
-      } else {
-        writeFileSync(this.#fd, lineOf([id, now]));
-      }
+      const maxLines = 2 * this.#renewedAt.size + SPARE_LINES;
+      if (this.#fd === undefined || this.#lines >= maxLines) return this.#rewrite();
+      this.#lines++;
+      writeFileSync(this.#fd, lineOf([id, now]));
     });
   }
 
   onEnded({ id }: Granted): void {
-    if (this.#isRecording) this.#renewedAt.delete(id);
+    if (this.#hasBegun) this.#renewedAt.delete(id);
   }
 
   close(): void {
     if (this.#fd !== undefined && this.#renewedAt.size === 0) this.#write(() => discard(this.#path));
-    this.#isRecording = false;
+    this.#hasBegun = false;
     this.#closeFile();
   }
 
   #now(): Moment {
     const wallMs = timeOfDay(this.#runtime);
+    // Asking for the uptime is a system call, so all renewals of one millisecond share the result.
     if (wallMs !== this.#lastMoment.wallMs) this.#lastMoment = { wallMs, uptimeMs: Math.round(uptime() * 1000) };
     return this.#lastMoment;
   }
@@ -132,7 +132,8 @@ export class LeaseLedger implements RenewalRecord {
   /** A file that misses a renewal would let a lease expire early, so it is given up after any error. */
   #write(write: () => void): void {
     try {
-      // While this process was paused, a process in another VM may have taken it for dead, and removed its lock.
+      // This process may no longer be the owner. If it was paused, a process that shares the folder from another
+      // virtual machine, and so cannot see this one, may have removed its lock.
       if (isTakenOver(dirname(this.#path))) {
         this.#abandonFile();
       } else {
@@ -169,13 +170,14 @@ export class LeaseLedger implements RenewalRecord {
   }
 }
 
-/**
- * Whether a process holds the lease and renews it. `isOwn` marks a lease that is dedicated to one key, as that key's
- * TTL, and `keyFrom("")` returns that key. Such a lease has a holder only if the key is a lock or a job. Other TTLs
- * have their own rules for downtime.
- */
+/** Whether a process holds the lease and renews it. */
 function hasHolder(lease: Granted): boolean {
-  return !lease.isOwn || [LOCKS, JOBS].some((prefix) => lease.keyFrom("")?.startsWith(prefix));
+  const isTtlOfOneKey = lease.isOwn;
+  if (!isTtlOfOneKey) return true;
+
+  // A key's TTL has a holder only if the key is a lock or a job. Other TTLs have their own rules for downtime.
+  const onlyKey = lease.keyFrom("") ?? "";
+  return onlyKey.startsWith(LOCKS) || onlyKey.startsWith(JOBS);
 }
 
 function lineOf([id, { wallMs, uptimeMs, idleThroughTerm }]: readonly [Granted["id"], Renewal]): string {

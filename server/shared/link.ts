@@ -2,7 +2,7 @@
 // the owner or a guest.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
-import type { CallOptions, Runtime } from "../../runtime/index.js";
+import { Internal, type CallOptions, type Runtime } from "../../runtime/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import type { LocalReads } from "../local-reads.js";
 import type { OwnerFacts, SharedDirectory } from "./directory.js";
@@ -40,6 +40,11 @@ export interface Sharing {
   readonly warn: (message: string) => void;
 }
 
+/** Whether a handle of this thread has a call in flight. Each such call holds the runtime's `ProcessRef`. */
+export function hasCallsInFlight({ runtime }: Sharing): boolean {
+  return (runtime[Internal.processRef]?.count ?? 0) > 0;
+}
+
 /** A connection to the current owner, which may be this process or another. */
 export interface Link {
   readonly owner: OwnerFacts;
@@ -52,4 +57,9 @@ export interface Link {
   readonly ended: Promise<Error | undefined>;
   /** Within `limits`, an owner may write a snapshot to shorten the next start. */
   close(limits?: CallOptions): Promise<void>;
+}
+
+/** Whether a link leads to a node in this thread, which is then the owner. */
+export function isOwnersLink(link: Link): boolean {
+  return link.readLocally !== undefined;
 }

@@ -25,7 +25,8 @@ import { withDirectReads } from "./direct-reads.js";
 import type { Announcement, OwnerFacts } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
 import { LeaseLedger } from "./lease-ledger.js";
-import { DEFAULT_LIMIT, OWNER_SERVICE, SOCKET_CLUSTER_ID, type Link, type OwnerStatus, type Sharing } from "./link.js";
+import { DEFAULT_LIMIT, hasCallsInFlight, OWNER_SERVICE, SOCKET_CLUSTER_ID } from "./link.js";
+import type { Link, OwnerStatus, Sharing } from "./link.js";
 import { reportLoading } from "./loading-file.js";
 import { Presence } from "./presence.js";
 import { localSockets } from "./sockets.js";
@@ -42,7 +43,7 @@ const LIMITS = {
 const DRAIN_MS = 50;
 const BACKUP_POLL_MS = 100;
 
-/** A stack of the steps that undo a start. `unwind` runs them from the last to the first. */
+/** The steps that undo a start. `unwind` runs them from the end of the array to its front. */
 type Undo = (() => unknown)[];
 
 /**
@@ -62,8 +63,8 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     const node = await nodeOf(sharing);
     node.on("error", (failure) => endLink(errorOfFailed(failure)));
 
-    // Load the store, and report the progress to the waiting processes. Once the node has started, it knows the
-    // figures.
+    // Load the store, and report the progress to the waiting processes. The node can tell its progress only once it
+    // has opened its files.
     let currentProgress = (): Loading => ({ step: "files", fraction: 0 });
     const stopReporting = reportLoading(sharing, () => currentProgress());
     try {
@@ -80,8 +81,7 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     const services = servicesOf(sharing, node, () => endLink(undefined));
     const owner = await factsOf(sharing);
     const addresses = await socketAddressesIn(sharing.directory.path);
-    // This step goes to the bottom of the stack, so that the socket's path stays valid until everything else has
-    // closed.
+    // This step runs last, so that the socket's path stays valid until everything else has closed.
     undo.unshift(addresses.close);
     undo.push(() => presence.withdraw());
     const serve = ({ socket, secret }: Announcement): Promise<() => Promise<void>> =>
@@ -118,7 +118,7 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
     runtime,
     dataDir: directory.dataDir,
     engine: options.engine ?? (stored?.engine as NodeOptions["engine"]) ?? "raft",
-    // A `kvraft` command must not raise the cluster version. A version never falls, so a maximum of 1 keeps it.
+    // A `kvraft` command must not raise the cluster version. The maximum only stops raises, and lowers no version.
     ...(isCommand && stored !== null && { maxClusterVersion: 1 }),
     disk: directory.disk,
   });
@@ -137,7 +137,8 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);
 
   const isPaxos = (await directory.identity())?.engine === "paxos";
-  // The ledger needs a number that rises by one per election. In Paxos that is the ballot's round, not the ballot.
+  // The ledger counts elections to tell whether a leader that kept no ledger has run since the last owner. In Paxos,
+  // the number that rises by one per election is the ballot's round.
   const elections = (): number => (isPaxos ? roundOf(group.raft.getState().term) : group.raft.getState().term);
   const begin = async (): Promise<boolean> => {
     await server.read(() => ledger.begin(server.store.leases.objects, elections()), { signal });
@@ -148,8 +149,12 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   await poll(runtime.clock, { intervalMs: 1, signal }, () => {
     const failure = group.failure ?? group.suspension.cause;
     if (failure !== null) throw errorOfFailed(failure);
-    return group.raft.getState().isLeader && begin().catch(ignoreExpected);
+    if (!group.raft.getState().isLeader) return false;
+    // After an expected error, such as a lost leadership, the poll tries again.
+    return begin().catch(ignoreExpected);
   });
+
+  // Only the replayed state shows whether the directory is part of a sharded store, which no node can serve alone.
   if (group.kv?.group.isSharded === true) throw memberError(directory.dataDir);
 }
 
@@ -173,8 +178,7 @@ function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
 
   const { limits } = server[HANDLERS].proposer;
   const status = server.status();
-  // Nor does a memory limit that it has set. So compare only the heap that the state uses with the heap that it may
-  // use.
+  // If the application has set a memory limit, a larger heap helps only if the heap itself is nearly used up.
   if (given["maxMemoryBytes"] !== DEFAULT_LIMIT && limits.heapBytes !== undefined) {
     return status.heapBytes >= NEARLY_FULL * limits.heapBytes;
   }
@@ -193,7 +197,8 @@ function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => vo
         needsLargerHeap: needsLargerHeap(server, limits),
       }),
       HandOver: () => {
-        // A backup cannot go on with another owner, and without the snapshot that owner would repeat a long replay.
+        // Wait for running backups, which cannot go on with another owner. If this node has replayed a long log, also
+        // wait for the snapshot that replaces it, or the next owner would repeat that replay.
         const isDone = (): boolean => node.backups.size === 0 && !node[Internal.owesSnapshot];
         void poll(runtime.clock, { intervalMs: BACKUP_POLL_MS }, isDone).then(resign);
         return { isDeferred: !isDone() };
@@ -220,11 +225,12 @@ async function factsOf({ directory, runtime, isCommand, limits }: Sharing): Prom
 
 /** Resolves to a function that closes the socket. */
 async function serveGuests(
-  { runtime }: Sharing,
+  sharing: Sharing,
   group: Group,
   services: Server,
   { address, secret }: { address: string; secret: string },
 ): Promise<() => Promise<void>> {
+  const { runtime } = sharing;
   const groups = new Map([
     [DEFAULT_GROUP, { servers: group.servers }],
     [NODE_GROUP, { servers: { peer: services, client: services } }],
@@ -233,7 +239,7 @@ async function serveGuests(
   // that it can exit once its own program has finished.
   const server = withExitWindows(groupServices(groups, "client"), {
     clock: runtime.clock,
-    isBusy: () => (runtime[Internal.processRef]?.count ?? 0) > 0,
+    isBusy: () => hasCallsInFlight(sharing),
     isDiskIdle: () => hasAppliedAll(group),
   });
   const transport = await listen({

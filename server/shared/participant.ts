@@ -17,14 +17,7 @@ import { join } from "node:path";
 
 import { StoppedError } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import {
-  Backoff,
-  DirectoryLockedError,
-  HeapTooSmallError,
-  Internal,
-  onAbort,
-  withDeadline,
-} from "../../runtime/index.js";
+import { Backoff, DirectoryLockedError, HeapTooSmallError, onAbort, withDeadline } from "../../runtime/index.js";
 import { ProcessRef, realRuntime, type CallOptions, type Clock, type DiskLock } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
 import {
@@ -39,7 +32,7 @@ import { DEFAULT_GROUP } from "../config/settings.js";
 import { stillLoading } from "../protocol/loading.js";
 import { errorOfFailed } from "../store-node.js";
 import { joinOwner } from "./guest.js";
-import { OWNER_SERVICE, type Link, type OwnerStatus, type Sharing } from "./link.js";
+import { hasCallsInFlight, isOwnersLink, OWNER_SERVICE, type Link, type OwnerStatus, type Sharing } from "./link.js";
 import { readLoading } from "./loading-file.js";
 import { becomeOwner } from "./owner.js";
 
@@ -53,7 +46,7 @@ const MAX_BACKOFF_MS = 80;
 const LOW_PRIORITY_DELAY_MS = 300;
 /**
  * A process that has handed the store over, or has failed as the owner, waits this long for another process to take the
- * lock. After that, the former takes the lock again, and the latter fails its calls.
+ * lock. If none does, a process that has handed over takes the lock again, and one that has failed fails its calls.
  */
 const FORMER_OWNER_DELAY_MS = 2000;
 /**
@@ -90,7 +83,7 @@ const STALLED_THREAD = `does not answer; that is this process's id, so the owner
 const STALLED_WORKER = `does not answer; the owner is a worker thread of that process, and may be blocked, ${POOL_ADVICE}`;
 
 /** A participant sees each open `Store` through this interface. */
-export interface Handle {
+export interface AttachedHandle {
   isClosing: boolean;
   /** Called with each new link. */
   onLink(link: Link): void;
@@ -107,18 +100,16 @@ type Takeover = "idle" | "locking" | "loading";
 
 export class Participant {
   readonly sharing: Sharing;
-  readonly handles = new Set<Handle>();
+  readonly handles = new Set<AttachedHandle>();
   /** Keeps the process alive while the store opens, closes or changes its owner. */
-  readonly processRef: ProcessRef = new ProcessRef(realRuntime());
+  readonly lifecycleRef: ProcessRef = new ProcessRef(realRuntime());
   /** When each warning was last emitted, so that hundreds of handles do not repeat it. */
   readonly warnedAtMs = new Map<string, number>();
   link: Link | undefined;
   /** The error of all calls, for as long as waiting does not help. */
   failure: Error | undefined;
-  /**
-   * The transient error of the last attempt to join or take over. Calls go on waiting, because the next may succeed.
-   */
-  passingError: Error | undefined;
+  /** Why the last attempt to get a link has failed. Calls go on waiting, because the next attempt may succeed. */
+  transientError: Error | undefined;
   takeover: Takeover = "idle";
   readonly #clock: Clock;
   /** The process that holds the directory, as far as this one knows. */
@@ -140,8 +131,9 @@ export class Participant {
   #stop = new AbortController();
   #closeLimits: CallOptions | undefined;
   #running: Promise<void> = Promise.resolve();
-  #change: Promise<null> | undefined;
-  #onChange: (value: null) => void = () => {};
+  /** All callers of `nextChange` share this promise, until `#wakeWaiters` resolves it. */
+  #nextChange: Promise<null> | undefined;
+  #resolveNextChange: (value: null) => void = () => {};
 
   constructor(sharing: Sharing) {
     this.sharing = sharing;
@@ -158,8 +150,9 @@ export class Participant {
   /** Starts the loop, unless it runs. */
   attach(): void {
     if (!this.#stop.signal.aborted || this.handles.size === 0) return;
-    const { signal } = (this.#stop = new AbortController());
-    this.failure = this.passingError = undefined;
+    this.#stop = new AbortController();
+    const { signal } = this.#stop;
+    this.failure = this.transientError = undefined;
     this.#running = this.#running.catch(() => {}).then(() => this.#run(signal));
   }
 
@@ -167,10 +160,13 @@ export class Participant {
   detach(limits?: CallOptions): Promise<void> {
     this.#closeLimits = limits;
     this.#stop.abort();
-    return this.processRef.during(this.#running).finally(() => this.#changed());
+    return this.lifecycleRef.during(this.#running).finally(() => this.#wakeWaiters());
   }
 
-  /** Closes the files of a process that is about to end. If it goes on after all, so does the store. */
+  /**
+   * Closes the files of a process that is about to exit. Another "beforeExit" listener may keep the process running, so
+   * a timer that does not keep it alive then starts the loop again.
+   */
   beforeExit(): void {
     if (this.#stop.signal.aborted) return;
     void this.detach()
@@ -180,7 +176,8 @@ export class Participant {
 
   /** Resolves when there is a new link or a failure. */
   nextChange(): Promise<null> {
-    return (this.#change ??= new Promise((resolve) => (this.#onChange = resolve)));
+    this.#nextChange ??= new Promise((resolve) => (this.#resolveNextChange = resolve));
+    return this.#nextChange;
   }
 
   /** Returns an endpoint that leads to whichever process is the owner. */
@@ -189,10 +186,10 @@ export class Participant {
       about: () => this.#about(),
       call: <R>(method: string, args: unknown, hint?: Parameters<ClientEnd["call"]>[2]): Promise<R | null> => {
         const { link, failure } = this;
-        // Only the owner's own link has `readLocally`.
-        const isOwner = link?.readLocally !== undefined;
-        if (isOwner) return link[part].call<R>(method, args, hint);
-        if (link !== undefined) return link[part].call<R>(method, args, hint).then(this.#rejectIfFilesGone);
+        if (link !== undefined) {
+          const reply = link[part].call<R>(method, args, hint);
+          return isOwnersLink(link) ? reply : reply.then(this.#rejectIfFilesGone);
+        }
 
         // Without a link, wait for a change and resolve to null, which the Clerk takes for a lost reply and retries.
         // Each call gets its own copy of a failure, because the Clerk notes on it whether the write may have been
@@ -209,10 +206,10 @@ export class Participant {
   readonly #rejectIfFilesGone = <R>(reply: R): R | Promise<R> => {
     if ((reply as Reply | null)?.[0] !== Status.notLeader) return reply;
 
-    // If the owner has noticed the loss, its reason has the form "<file> <FILES_ARE_GONE>; <remedy>".
+    // If the owner has noticed the loss, it gives that as its reason.
     const [_status, _server, _leader, reason] = reply as unknown[];
-    const [file = "", remedy] = String(reason).split(` ${FILES_ARE_GONE}; `);
-    if (remedy !== undefined) return Promise.reject(errorOfFailed(new FilesGoneError(file, remedy)));
+    const reported = parseFilesGone(String(reason));
+    if (reported !== undefined) return Promise.reject(errorOfFailed(reported));
 
     // Otherwise look at the directory from here.
     return this.sharing.directory.goneError().then(
@@ -221,17 +218,23 @@ export class Participant {
     );
   };
 
+  /** Names the owner's process for a message, or only the directory if that process is unknown. */
+  get ownerName(): string {
+    return this.#about().name;
+  }
+
   /** Names the owner, and says why it may not be replying, for the messages of timeouts and warnings. */
   #about(): { name: string; trouble: string | null } {
     const { dataDir } = this.sharing.directory;
-    if (this.passingError !== undefined) {
-      return { name: dataDir, trouble: `this process keeps trying to open it: ${this.passingError.message}` };
+    if (this.transientError !== undefined) {
+      return { name: dataDir, trouble: `this process keeps trying to open it: ${this.transientError.message}` };
     }
     if (this.#holder === undefined) return { name: dataDir, trouble: "no process has taken it over yet" };
+
     const name = `process ${this.#holder.pid}, which owns ${dataDir}`;
     if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
-    const isOwner = this.link?.readLocally !== undefined;
-    if (isOwner) return { name, trouble: null };
+    if (this.link !== undefined && isOwnersLink(this.link)) return { name, trouble: null };
+
     const loading = this.link === undefined ? readLoading(dataDir) : null;
     if (loading !== null) return { name, trouble: stillLoading(loading, this.sharing.isCommand) };
     if (this.takeover === "loading") return { name, trouble: "is loading the store" };
@@ -240,9 +243,9 @@ export class Participant {
     return { name, trouble: "does not answer; it may be stopped, loading the store, or blocking its event loop" };
   }
 
-  #changed(): void {
-    this.#change = undefined;
-    this.#onChange(null);
+  #wakeWaiters(): void {
+    this.#nextChange = undefined;
+    this.#resolveNextChange(null);
   }
 
   async #run(signal: AbortSignal): Promise<void> {
@@ -275,17 +278,14 @@ export class Participant {
     } else if (this.#isDone) {
       this.failure = closedWithoutOwner();
     } else {
-      this.passingError = error;
+      this.transientError = error;
     }
-    this.#changed();
+    this.#wakeWaiters();
   }
 
-  /**
-   * Whether all handles are closing, and none has a call left. Unlike `this.processRef`, the runtime's reference counts
-   * the calls in flight.
-   */
+  /** Whether all handles are closing, and none has a call left. */
   get #isDone(): boolean {
-    return this.isClosing && (this.sharing.runtime[Internal.processRef]?.count ?? 0) === 0;
+    return this.isClosing && !hasCallsInFlight(this.sharing);
   }
 
   /** Sends calls over a link until it ends, and then closes it. */
@@ -293,10 +293,10 @@ export class Participant {
     const { directory, isCommand, runtime } = this.sharing;
     directory.incarnation ??= link.owner.incarnation;
     this.link = link;
-    this.failure = this.passingError = undefined;
+    this.failure = this.transientError = undefined;
     this.#freeSinceMs = this.#unsharedSinceMs = undefined;
     for (const handle of this.handles) handle.onLink(link);
-    this.#changed();
+    this.#wakeWaiters();
 
     const failureAsOwner = await untilEnded(link, signal);
     this.link = this.#holder = undefined;
@@ -304,13 +304,12 @@ export class Participant {
 
     this.#failureAsOwner ??= failureAsOwner;
     const hasSmallHeap = !link.owner.isCommand && (runtime.heapBytes ?? 0) < link.owner.heapBytes;
-    if (link.readLocally !== undefined) {
-      // This process was the owner.
+    if (isOwnersLink(link)) {
       this.#takeOverDelayMs = FORMER_OWNER_DELAY_MS;
     } else {
       this.#takeOverDelayMs = isCommand || hasSmallHeap ? LOW_PRIORITY_DELAY_MS : 0;
     }
-    await this.processRef
+    await this.lifecycleRef
       .during(link.close({ timeoutMs: 0 }))
       .catch((error: Error) => (this.#failureAsOwner ??= error));
   }
@@ -332,10 +331,14 @@ export class Participant {
       }
     }
 
-    if (this.#isWaitingForHolder || signal.aborted) return this.#failIfUnshared();
-    this.takeover = "locking";
-    const lock = await this.#tryLock(signal).finally(() => (this.takeover = "idle"));
-    return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
+    if (!this.#isWaitingForHolder && !signal.aborted) {
+      this.takeover = "locking";
+      const lock = await this.#tryLock(signal).finally(() => (this.takeover = "idle"));
+      if (lock !== undefined) return this.#takeOver(lock, signal);
+    }
+
+    this.#throwIfUnshared();
+    return undefined;
   }
 
   /**
@@ -346,13 +349,15 @@ export class Participant {
     const { isCommand, runtime } = this.sharing;
     if (isCommand || this.#failureAsOwner !== undefined) return false;
     if (owner.isCommand) return true;
-    if (this.#hasOfferedHeap || this.isClosing || (runtime.heapBytes ?? 0) < LARGER_HEAP * owner.heapBytes) {
-      return false;
-    }
+
+    const hasLargerHeap = (runtime.heapBytes ?? 0) >= LARGER_HEAP * owner.heapBytes;
+    if (!hasLargerHeap || this.#hasOfferedHeap || this.isClosing) return false;
+
     const asking = node.call<OwnerStatus>(`${OWNER_SERVICE}.Status`, []);
     const status = await withDeadline(runtime.clock, "status", { signal }, asking).catch(() => null);
-    this.#hasOfferedHeap = status?.needsLargerHeap === true;
-    return this.#hasOfferedHeap;
+    if (status?.needsLargerHeap !== true) return false;
+    this.#hasOfferedHeap = true;
+    return true;
   }
 
   /**
@@ -365,7 +370,14 @@ export class Participant {
     let lock: DiskLock | undefined;
     try {
       await checkUnlocked(path, warn);
-      if (!this.#wantsToOwn()) return undefined;
+      const nowMs = this.#clock.now();
+      this.#freeSinceMs ??= nowMs;
+      if (nowMs - this.#freeSinceMs < this.#waitForOthersMs) return undefined;
+
+      // No other process has taken the directory in time. Fail if this one will not take it either.
+      if (this.#failureAsOwner !== undefined) throw this.#failureAsOwner;
+      if (this.#isDone) throw closedWithoutOwner();
+
       lock = await this.sharing.directory.lock();
       if (existsSync(join(path, DEFAULT_GROUP))) await checkUnlocked(join(path, DEFAULT_GROUP), warn);
       this.#unsharedSinceMs = undefined;
@@ -374,45 +386,49 @@ export class Participant {
       await lock?.release();
       if (!(error instanceof DirectoryLockedError) || isLockedElsewhere(error)) throw error;
 
-      // If `lock` is undefined, the directory's lock is taken, so its holder shares the store. Otherwise only the log's
-      // lock is taken, so its holder seems to have opened the store without `shared`.
-      this.passingError = undefined;
-      this.#holder = { pid: error.pid, isSharing: lock === undefined };
-      if (lock === undefined) {
-        this.#freeSinceMs = undefined;
-      } else {
-        this.#unsharedSinceMs ??= this.#clock.now();
-      }
-
-      // Each check of a lock connects to its holder's socket. If the holder is paused, repeated checks would fill its
-      // listen backlog, and macOS would then refuse connections as if it were dead. So stop until it runs again or
-      // dies.
-      this.#isWaitingForHolder = true;
-      void untilHoldersRun(error.directory, signal).then(() => (this.#isWaitingForHolder = false));
+      const gotDirectoryLock = lock !== undefined;
+      this.#onLockHeld(error, gotDirectoryLock ? "log" : "directory", signal);
       return undefined;
     }
   }
 
-  /** Throws if another process has the directory without `shared`, unless this process has opened the store before. */
-  #failIfUnshared(): undefined {
-    const { directory } = this.sharing;
-    // Without `#unsharedSinceMs` the difference is -Infinity, so this is false.
-    const isLongEnough = this.#clock.now() - (this.#unsharedSinceMs ?? Infinity) >= UNSHARED_MS;
-    if (!isLongEnough || this.#holder?.isSharing !== false || directory.incarnation !== undefined) return undefined;
-    throw new DirectoryLockedError(directory.dataDir, this.#holder.pid, this.#holder.pid === process.pid);
+  /**
+   * Records that another process holds a lock. If that is the directory's, its holder shares the store. If it is only
+   * the log's, its holder seems to have opened the store without `shared`.
+   */
+  #onLockHeld({ pid, directory }: DirectoryLockedError, heldLock: "directory" | "log", signal: AbortSignal): void {
+    const isSharing = heldLock === "directory";
+    this.transientError = undefined;
+    this.#holder = { pid, isSharing };
+    if (isSharing) {
+      this.#freeSinceMs = undefined;
+    } else {
+      this.#unsharedSinceMs ??= this.#clock.now();
+    }
+
+    // Each check of a lock connects to its holder's socket. If the holder is paused, repeated checks would fill its
+    // listen backlog, and macOS would then refuse connections as if it were dead. So stop until it runs again or dies.
+    this.#isWaitingForHolder = true;
+    void untilHoldersRun(directory, signal).then(() => (this.#isWaitingForHolder = false));
   }
 
-  /** Call it while the directory is free. @throws if this process will not take it, and no other has done so in time */
-  #wantsToOwn(): boolean {
-    const nowMs = this.#clock.now();
-    const freeMs = nowMs - (this.#freeSinceMs ??= nowMs);
-    if (this.#failureAsOwner !== undefined) {
-      if (freeMs < FORMER_OWNER_DELAY_MS) return false;
-      throw this.#failureAsOwner;
-    }
-    if (freeMs < (this.isClosing ? LOW_PRIORITY_DELAY_MS : this.#takeOverDelayMs)) return false;
-    if (this.#isDone) throw closedWithoutOwner();
-    return true;
+  /** Throws if another process has the directory without `shared`, unless this process has opened the store before. */
+  #throwIfUnshared(): void {
+    const { directory } = this.sharing;
+    const wasOpen = directory.incarnation !== undefined;
+    const holder = this.#holder;
+    if (wasOpen || holder === undefined || holder.isSharing) return;
+
+    const sinceMs = this.#unsharedSinceMs;
+    if (sinceMs === undefined || this.#clock.now() - sinceMs < UNSHARED_MS) return;
+    throw new DirectoryLockedError(directory.dataDir, holder.pid, holder.pid === process.pid);
+  }
+
+  /** How long this process leaves a free directory to others, which may be better suited as the owner. */
+  get #waitForOthersMs(): number {
+    if (this.#failureAsOwner !== undefined) return FORMER_OWNER_DELAY_MS;
+    // A process that is closing would soon give the store up again, but its last calls must not wait for long.
+    return this.isClosing ? LOW_PRIORITY_DELAY_MS : this.#takeOverDelayMs;
   }
 
   async #takeOver(lock: DiskLock, signal: AbortSignal): Promise<Link | undefined> {
@@ -439,6 +455,12 @@ export class Participant {
 function isPermanentError(error: NodeJS.ErrnoException): boolean {
   for (let { cause } = error; cause instanceof Error; cause = cause.cause) if (isDiskFull(cause)) return false;
   return PERMANENT_CODES.has(error.code);
+}
+
+/** Rebuilds a FilesGoneError from its message, which is all that a reply carries. Other texts give undefined. */
+function parseFilesGone(message: string): FilesGoneError | undefined {
+  const [file = "", remedy] = message.split(` ${FILES_ARE_GONE}; `);
+  return remedy === undefined ? undefined : new FilesGoneError(file, remedy);
 }
 
 function closedWithoutOwner(): StoppedError {

@@ -16,7 +16,8 @@ import type { Sharing } from "./link.js";
 
 const CHECK_MS = 1000;
 
-interface Host {
+/** The owner that a `Presence` announces, once its node has started. */
+interface RunningOwner {
   readonly owner: OwnerFacts;
   readonly files: Pick<NodeFiles, "reserve" | "watch">;
   /** Serves the other processes (the guests) on the announced socket. Resolves to a function that closes it. */
@@ -39,11 +40,11 @@ export class Presence {
    * Announces the owner, and begins the checks. If the disk is so full that not even the reserved space holds the
    * announcement, the owner serves only its own process until there is room.
    */
-  start(host: Host, signal: AbortSignal): Promise<void> {
-    const first = this.#publish(host).catch((error: unknown) => {
+  start(running: RunningOwner, signal: AbortSignal): Promise<void> {
+    const first = this.#publish(running).catch((error: unknown) => {
       if (!isDiskFull(error)) throw error;
     });
-    this.#running = first.then(() => this.#maintain(host)).catch(() => {});
+    this.#running = first.then(() => this.#maintain(running)).catch(() => {});
     return withDeadline(this.#sharing.runtime.clock, "openStore", { signal }, first);
   }
 
@@ -53,34 +54,37 @@ export class Presence {
     return this.#closeSocket();
   }
 
-  /** Releases the lock. Call it after the node has closed, because a check may wait for missing files until then. */
+  /**
+   * Waits for the check in progress, and releases the lock. Call it after the node has closed: while data files are
+   * missing, the node holds back all operations on its disk, and so may block that check.
+   */
   async release(): Promise<void> {
     await this.#running;
     await this.#closeSocket().finally(() => this.#lock.release());
   }
 
-  async #maintain(host: Host): Promise<void> {
+  async #maintain(running: RunningOwner): Promise<void> {
     for (;;) {
       await this.#sharing.runtime.clock.sleep(CHECK_MS, this.#stop.signal);
       // The next check tries again, and the node itself reports missing files and a full disk.
-      await this.#check(host).catch(() => {});
+      await this.#check(running).catch(() => {});
     }
   }
 
-  async #check(host: Host): Promise<void> {
+  async #check(running: RunningOwner): Promise<void> {
     const { directory } = this.#sharing;
     const names = await readdir(directory.path);
     const isElected = names.some(isOwnLock);
     const isReachable = await this.#isReachable(names);
     const isIntact = isElected && isReachable;
-    if (isIntact || !(await this.#holdsLog(host))) return;
+    if (isIntact || !(await this.#holdsLog(running))) return;
 
     if (!isElected) {
       const lost = this.#lock;
       this.#lock = await nodeDisk.lock(directory.path);
       await lost.release();
     }
-    if (!isReachable) await this.#publish(host);
+    if (!isReachable) await this.#publish(running);
   }
 
   async #isReachable(names: readonly string[]): Promise<boolean> {
@@ -95,27 +99,29 @@ export class Presence {
    * Whether the node still holds the lock of its log, has all its files, and is not closing. `watch` is the node's
    * detector of deleted data files.
    */
-  async #holdsLog({ files: { watch } }: Host): Promise<boolean> {
+  async #holdsLog({ files: { watch } }: RunningOwner): Promise<boolean> {
     const hasLock = (await readdir(join(this.#sharing.directory.path, DEFAULT_GROUP))).some(isOwnLock);
     return hasLock && (await watch.findMissing()) === null && watch.error === null && !this.#stop.signal.aborted;
   }
 
   /** Replaces the socket and the announcement. The guests then join again, as after a change of owner. */
-  async #publish({ owner, files, serve }: Host): Promise<void> {
+  async #publish({ owner, files, serve }: RunningOwner): Promise<void> {
     const { directory } = this.#sharing;
+    // The socket is named like a lock, so that the store's .gitignore hides it. Its suffix tells it from a real lock.
     const socket = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock.rpc`;
     const announcement = { socket, secret: randomBytes(32).toString("hex"), ...owner };
     const previous = this.#current;
     await directory.remove(await directory.filesOfOwners());
     try {
-      // On a full disk, this write frees some of the node's preallocated reserve. What the announcement leaves of that
-      // space is enough for the socket.
+      // The node has a reserve of preallocated space. On a full disk, a write through `reserve.disk` frees a part of
+      // it, which is enough for the socket too.
       await directory.announce(announcement, files.reserve.disk);
       this.#current = { announcement, close: await serve(announcement) };
     } catch (error) {
       await directory.withdraw(announcement);
       throw error;
     }
+    // If this process is root, give the socket's file to the directory's user, so that this user can connect.
     inheritOwner(join(directory.path, socket));
     await previous?.close();
   }
