@@ -32,7 +32,14 @@ import { WRITE_DEADLINE, type MemberReply, type UserRecord } from "./protocol/ad
 import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shard-duties/node-shards.js";
 import type { Admission, AdmitRequest } from "./protocol/shards.js";
-import { rememberedRemoval, TABLE_QUERY, versionOf, type UserTable, type UserCommand } from "./users/users.js";
+import {
+  LIST_QUERY,
+  rememberedRemoval,
+  TABLE_QUERY,
+  versionOf,
+  type UserTable,
+  type UserCommand,
+} from "./users/users.js";
 
 /** The timeout of admin requests that need a leader. */
 const ADMIN_DEADLINE = { timeoutMs: 5000 };
@@ -49,7 +56,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     super();
     this.id = config.myid;
     this.#parts = new Assembly(this, config, options);
-    this.members = new ClusterMembers(this.#parts.system.access());
+    const memberOperations = this.#parts.system.access();
+    this.members = new ClusterMembers(memberOperations);
   }
 
   /** The address that the node listens on. */
@@ -170,7 +178,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal For operators; see `KvClient.users`. */
   async users(): Promise<readonly UserRecord[]> {
-    return this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers).query(null, ADMIN_DEADLINE);
+    const client = this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers);
+    return client.query(LIST_QUERY, ADMIN_DEADLINE);
   }
 
   /** @internal Returns the users, and the names of removed users that the cluster remembers. */

@@ -148,12 +148,7 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   if (options.shared === true) return openSharedStore(options, timeoutMs);
 
   const { dataDir } = options;
-  // Only a store in memory follows a test's fake timers. A fake time on a disk would outlast the test.
-  const runtime = options.runtime ?? {
-    ...(dataDir === undefined ? followingRuntime() : realRuntime()),
-    // The clerk counts its periodic jobs (`Clerk.every`) by name in this map, to warn if one is started twice.
-    [Internal.runningJobs]: new Map(),
-  };
+  const runtime = options.runtime ?? defaultRuntimeOf(dataDir);
   const node = makeNode(nodeOptionsOf(options, runtime));
   // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the
   // process.
@@ -167,13 +162,24 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
 
-  // The facade holds the clerk and the interceptors that its calls pass through. `withDefaultTimeout` adds one.
+  // The facade holds the clerk and the interceptors that its calls pass through. The next steps add interceptors to
+  // that same clerk, and make no new one.
   const facade = owningClerk(node, runtime);
   const clerk = withDefaultTimeout(facade.clerk, timeoutMs);
   // Under fake timers, another interceptor delays each call until the store has caught up with the test's time.
   const fakeTime = runtime.clock[Internal.fake];
   if (fakeTime !== undefined) facade.intercept(fakeTimeGate(fakeTime));
   return Object.assign(clerk, { backup: node.backup.bind(node) });
+}
+
+function defaultRuntimeOf(dataDir: string | undefined): Runtime {
+  // Only a store in memory follows a test's fake timers. A fake time on a disk would outlast the test.
+  const followsFakeTimers = dataDir === undefined;
+  return {
+    ...(followsFakeTimers ? followingRuntime() : realRuntime()),
+    // The clerk counts its periodic jobs (`Clerk.every`) by name in this map, to warn if one is started twice.
+    [Internal.runningJobs]: new Map(),
+  };
 }
 
 /** Checks the size of a store in memory after each batch of writes, because a program can fill it within a second. */
@@ -184,9 +190,8 @@ function watchMemory(
   warn: (message: string) => void,
 ): void {
   const config = node[Internal.config];
-  // The check takes `maxMemoryBytes` for the memory of the whole process. The node's default is only a fraction of
-  // that, so pass the value on only if the program has set it. `config` has it in bytes, also if it was given as
-  // "64MiB".
+  // The check needs the memory of the whole process. The option says that, but its default is only a fraction of it. So
+  // pass it on only if the program has set it, in the parsed form that `config` has.
   const givenMemoryBytes = options.maxMemoryBytes === undefined ? undefined : config.maxMemoryBytes;
   const check = disklessMemoryCheck(config, runtime, givenMemoryBytes, warn);
   const { kv } = node.groupOf(DEFAULT_GROUP);
@@ -202,7 +207,7 @@ function hasOtherVoters(node: KvNode): boolean {
 /** Replaces a file URL in `dataDir` with its path. A string is always a path. */
 function withPath(options: GivenOptions): WithUnits<StoreOptions> {
   const url = options.dataDir as URL | undefined;
-  // The URL may come from another realm.
+  // `instanceof URL` would miss a URL of another realm, such as a test runner's sandbox.
   if (typeof url?.href !== "string") return options as WithUnits<StoreOptions>;
   try {
     return { ...options, dataDir: fileURLToPath(url.href) };
@@ -239,7 +244,7 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
 
   // Validate the options now, although this process starts a node only if it becomes the owner of the files.
   const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = nodeOptions;
-  // `nodeOptionsOf` has filled in a default for `maxMemoryBytes`. Undo that, so that `limits` shows it as not set.
+  // Use `maxMemoryBytes` as the program gave it, without a store's default, so that `limits` shows if it is not set.
   const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
   // Each limit as text. `openShared` compares these with the owner's, and warns if they differ.
   const limits = Object.fromEntries(LIMITS.map((name) => [name, String(Reflect.get(config, name) ?? DEFAULT_LIMIT)]));
@@ -302,8 +307,10 @@ function owningClerk(node: KvNode, runtime: Runtime): ClerkFacade {
     maxBytes: resolveLimits().maxClientFrameBytes,
     [Internal.readLocally]: new LocalReads(group, runtime, end.isOpen).answer,
   });
+  // `plain` is the clerk behind the interceptors, which also has the internal methods.
   facade.plain.useLocalLeases();
 
+  // Once the clerk has closed, close the node.
   stopAfterClosing(facade, runtime.clock, (limits) => {
     owner.isClosed = true;
     return node[Internal.prepareToClose](limits).then(() => node.close());

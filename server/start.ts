@@ -5,7 +5,7 @@ import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "..
 import type { NodeOptions } from "./parts/node-options.js";
 import { auditingAtAnyLevel } from "./audit/any-level.js";
 import { plaintextWarning } from "./config/plaintext-warning.js";
-import { resolveNode } from "./config/config.js";
+import { resolveNode, type ResolvedNode } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./config/settings.js";
 import type { AnyOnePieceMachine } from "./deprecated-options.js";
@@ -13,8 +13,8 @@ import type { GroupSettings } from "./group/group.js";
 import { KvNode } from "./node.js";
 
 /**
- * The options of the deprecated `startNode` overload, which types inline state machines whose snapshot is a single
- * array.
+ * The options of the deprecated `startNode` overload. Its state machines have the older shape, in which a snapshot is
+ * one piece (a single array of bytes) and not a series of chunks.
  */
 interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {
   readonly stateMachines: Readonly<Record<string, AnyOnePieceMachine & { readonly query?: never }>>;
@@ -79,9 +79,6 @@ export function makeNode(options: NodeOptions): KvNode {
     logMemoryBytes: _logMemoryBytes,
     awaitsShards: _awaitsShards,
     openEtcdFront: _openEtcdFront,
-    ...others
-  } = options;
-  const {
     measure: _measure,
     logger: _logger,
     runtime: _runtime,
@@ -90,21 +87,30 @@ export function makeNode(options: NodeOptions): KvNode {
     limits: _limits,
     watch: _watch,
     ...settings
-  } = others;
+  } = options;
   const config = resolveNode(settings);
 
   for (const [group, machine] of Object.entries(stateMachines)) {
     if (typeof machine?.apply !== "function") throw mustBe(`stateMachines.${group}`, "a state machine", machine);
-    // `nameCheck` checks the form of the name, and `checkGroupName` that no other group has it. `configured` turns
-    // their errors into ConfigErrors.
-    configured(() => checkGroupName(nameCheck(group, "stateMachines: group"), `stateMachines.${group}`, config.groups));
+    // `configured` turns errors into ConfigErrors.
+    const wellFormedName = configured(() => nameCheck(group, "stateMachines: group"));
+    // No other group may have the name.
+    configured(() => checkGroupName(wellFormedName, `stateMachines.${group}`, config.groups));
   }
   if (config.groups.length === 0 && Object.keys(stateMachines).length === 0) {
     throw new ConfigError("groups", "a node needs at least one group; name one in groups or stateMachines");
   }
   checkGroupSettings(groupSettings, Object.keys(stateMachines));
 
-  // Warn of unsafe settings.
+  warnOfUnsafeSettings(config, options);
+
+  const copies = Object.entries(groupSettings).map(([group, each]) => [group, plainSettingsOf(group, each)] as const);
+  // The audit log must not depend on the level that the program has set for its logger.
+  const loggerOption = options.logger && { logger: auditingAtAnyLevel(options.logger) };
+  return new KvNode(config, { ...options, ...loggerOption, groupSettings: Object.fromEntries(copies) });
+}
+
+function warnOfUnsafeSettings(config: ResolvedNode, options: NodeOptions): void {
   for (const field of config.exposed) {
     options.logger?.warn(
       { field },
@@ -121,10 +127,6 @@ export function makeNode(options: NodeOptions): KvNode {
   }
   const warning = plaintextWarning(config);
   if (warning !== null) options.logger?.warn({ field: warning.field }, warning.message);
-
-  const copies = Object.entries(groupSettings).map(([group, each]) => [group, plainSettingsOf(group, each)] as const);
-  const loggerOption = options.logger && { logger: auditingAtAnyLevel(options.logger) };
-  return new KvNode(config, { ...options, ...loggerOption, groupSettings: Object.fromEntries(copies) });
 }
 
 /**

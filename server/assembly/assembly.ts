@@ -24,7 +24,7 @@ import { connectionLimitsOf } from "../config/connection-limits.js";
 import { descriptorLimit } from "../config/descriptors.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { memoryOf } from "../config/state-limits.js";
-import { addServices } from "../deprecated-options.js";
+import { addServices as addProgramServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { Group, type AnyStateMachine } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
@@ -71,7 +71,8 @@ import { startTask, tasksOf } from "./tasks.js";
  * only the other 70 % of the time that is left when the step begins.
  */
 const DRAIN_FRACTION = 0.3;
-const CLERK_CLOSE_MS = 500;
+/** A close waits at most this long for the calls of the etcd port, and again for those of the node's own clients. */
+const MAX_CLIENT_CLOSE_MS = 500;
 /** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
 const REPLACE_TIMEOUT_MS = 10_000;
 
@@ -166,13 +167,13 @@ export class Assembly implements NodeParts {
     });
     this.startedAt = this.runtime.clock.now();
 
-    // The users. When one is changed or removed, `dismissals` disconnects its callers. It does so again when the
-    // overlap ends, in which the user's old secret still works. The users count as current only once no dismissal is
-    // pending.
+    // The users. When one is changed or removed, `dismissals` disconnects its callers.
     const dismissals = new Dismissals(this.runtime.clock, () => this.#transport);
+    // This node's copy of the users is up to date once its replica has caught up, and those callers are gone.
     const isCurrent = (): boolean => !dismissals.arePending && this.groups.get(USERS_GROUP)?.service.isCurrent === true;
     const onUserChange = (name: string): void => {
       dismissals.add(name);
+      // A user's old secret may go on working for a while. When that overlap ends, disconnect its callers again.
       this.rotation.afterOverlap(name, () => dismissals.add(name));
     };
     // The state machine of the system group. It extends `UserStore`, and so also serves as the store of users.
@@ -202,7 +203,8 @@ export class Assembly implements NodeParts {
     });
 
     // By default, the node measures if it has an HTTP or etcd port, at which the metrics can be read.
-    const shouldMeasure = options.measure ?? (config.http ?? config.etcd) !== undefined;
+    const exposesMetrics = config.http !== undefined || config.etcd !== undefined;
+    const shouldMeasure = options.measure ?? exposesMetrics;
     if (shouldMeasure) this.metrics = this.makeMetrics();
     this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
   }
@@ -258,7 +260,9 @@ export class Assembly implements NodeParts {
     const { config, files, logger } = this;
     try {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
-      const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd, this.options.openEtcdFront));
+      // Load the code of the etcd port now, and open the port in step 4.
+      const openEtcdPort =
+        config.etcd === undefined ? undefined : await loadEtcdPort(config, config.etcd, this.options.openEtcdFront);
 
       // 1. Open the data directory, and prepare the connections to the peers.
       const identity = await files.openIdentity();
@@ -276,14 +280,14 @@ export class Assembly implements NodeParts {
         await files.closeExcept(this.groups);
       }
       for (const [name, group] of this.groups) if (isListed(this, name)) this.listed.set(name, group);
-      addServices(this.options, this.listed, (group) => this.#node.rsm(group));
+      addProgramServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
       // Give each group the first members that the system group has recorded for it (membership/group-starts.ts).
       this.system.starts.update();
       this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
 
       // 3. Prepare to join the cluster. `clientFlags` gives the flags with which a `kvraft` command reaches this node.
-      const reports = hasPort ? MemoryReports.start(this) : null;
+      const memoryReports = hasPort ? MemoryReports.start(this) : null;
       const clientFlags = clientFlagsOf(this.options);
       const joining = new Joining({
         identity,
@@ -303,7 +307,7 @@ export class Assembly implements NodeParts {
       if (hasPort) {
         this.#transport = await awaitName(dnsWaitOf(config.bind), () => listenFor(this, this.#node, joining));
       }
-      // The etcd port must open second. The listener sets the memory budget's `onFull` handler, and this port wraps it.
+      // The etcd port must open second: it extends the handler for exhausted memory that the listener has installed.
       if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (config.http !== undefined) {
         const metrics = this.metrics ?? this.makeMetrics();
@@ -319,30 +323,36 @@ export class Assembly implements NodeParts {
       // 5. Start the background tasks.
       files.watch.start();
       const userTable = () => this.#node.userTable();
-      for (const task of tasksOf(this, { hasPort, joining, reports, userTable })) if (task) startTask(task, this);
+      for (const task of tasksOf(this, { hasPort, joining, memoryReports, userTable })) {
+        if (task) startTask(task, this);
+      }
     } catch (error) {
       // Stop whatever has started.
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
       await this.#stop(0);
       releaseMachines(this, this.groups.values());
-
-      // `#peers` is set right after the identity has been read. The advice below needs that identity.
-      if (this.#peers === undefined) throw error;
-
-      // If the error is about damaged files, add how to save what is intact.
-      const customGroups = Object.keys(this.options.stateMachines ?? {});
-      const { directory, isAlone } = this.identity;
-      // The advice depends on whether other nodes have the data. That is unknown if the settings name no peer but the
-      // members have changed since, because the present members are recorded in the damaged logs.
-      const peers = config.nodes.length > 1 ? "some" : isAlone ? "none" : "unknown";
-      throw adviseSalvage(error, { directory, groups: config.groups, customGroups }, peers);
+      throw this.#withSalvageAdvice(error);
     }
 
+    // Emit the events that were held back during the start.
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;
     const etcd = this.etcd && { etcd: this.etcd.url };
     this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
+  }
+
+  /** If a start has failed over damaged files, this adds to its error how to save what is intact. */
+  #withSalvageAdvice(error: unknown): unknown {
+    // The advice needs the identity, and `#peers` is set right after that has been read.
+    if (this.#peers === undefined) return error;
+
+    const customGroups = Object.keys(this.options.stateMachines ?? {});
+    const node = { directory: this.identity.directory, groups: this.config.groups, customGroups };
+    // The advice depends on whether other nodes have the data.
+    if (this.config.nodes.length > 1) return adviseSalvage(error, node, "some");
+    // The settings name no peer. If the members have changed since, only the damaged logs know the present ones.
+    return adviseSalvage(error, node, this.identity.isAlone ? "none" : "unknown");
   }
 
   /** Returns the replicated state that `Joining` reads and changes while it gets nodes admitted to the cluster. */
@@ -359,7 +369,7 @@ export class Assembly implements NodeParts {
       // `desired` returns the desired members that this node knows, and `hear` takes those that a peer has applied.
       desired: () => this.system.desired(),
       hear: (desired) => this.system.hear(desired),
-      // The leader cannot dial a joining node that has the leader's own id, so this node relays its question.
+      // Before a leader adds a node, it probes it. It cannot dial one that has its own id, so this node probes for it.
       probe: (node) => this.system.relay(node),
       replace: async (node) => {
         await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });
@@ -408,13 +418,15 @@ export class Assembly implements NodeParts {
     const { clock } = this.runtime;
     const end = clock.now() + timeoutMs;
     const left = (): number => Math.max(0, end - clock.now());
+    const leftBeforeDrain = (): number => left() * (1 - DRAIN_FRACTION);
 
-    if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, CLERK_CLOSE_MS));
-    await this.clients.close(Math.min(left(), CLERK_CLOSE_MS));
-    await this.goneFiles.repairAtClose({ timeoutMs: left() * (1 - DRAIN_FRACTION) });
+    // The etcd port drains its calls first, within the same share of the time as the node's own port gets at the end.
+    if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, MAX_CLIENT_CLOSE_MS));
+    await this.clients.close(Math.min(left(), MAX_CLIENT_CLOSE_MS));
+    await this.goneFiles.repairAtClose({ timeoutMs: leftBeforeDrain() });
 
-    // Hand over the groups that this node leads. Like the repair, this leaves `DRAIN_FRACTION` of the remaining time.
-    const transferMs = left() * (1 - DRAIN_FRACTION);
+    // Hand over the groups that this node leads.
+    const transferMs = leftBeforeDrain();
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
 

@@ -88,6 +88,7 @@ export async function loadEtcdPort(
       maxRequestBytes: etcd.maxRequestBytes,
       retentionMs: etcd.retentionMs,
       metrics: { isExposed: config.exposeMetrics, contentType: metrics.contentType, text: () => metrics.text() },
+      // The host names by which callers know this port.
       names: [config.address.host, ...(etcd.url === undefined ? [] : [new URL(etcd.url).hostname])],
       server,
       client: parts.clients.pooledOf(group),
@@ -123,15 +124,14 @@ export async function loadEtcdPort(
 
     // 4. The front does not serve a sharded group, and the group may become sharded at any time.
     const refuseIfSharded = (): void => {
-      if (group.kv?.group.isSharded === true) front.refuseSharded();
+      const shardState = group.kv?.group;
+      if (shardState?.isSharded === true) front.refuseSharded();
     };
     group.onShards(refuseIfSharded);
     refuseIfSharded();
 
-    // 5. Return the port. In its status, `historyLimit` names the setting that limits the history: `historyRetention`
-    // if that is set, and otherwise `maxHistoryBytes`. It is null if the history is kept until a client compacts it.
+    // 5. Return the port.
     const url = urlOf(front);
-    const sizeSettingName = etcd.keepsHistory ? null : "maxHistoryBytes";
     return {
       address: front.address,
       url,
@@ -143,7 +143,7 @@ export async function loadEtcdPort(
         watches: front.watches,
         compactRevision: Math.max(0, server.store.view.compacted),
         evictedRevisions: server.store.evictedRevisions,
-        historyLimit: etcd.retentionMs === undefined ? sizeSettingName : "historyRetention",
+        historyLimit: historyLimitOf(etcd),
         calls: front.calls(),
         peerUrls: others.urls,
       }),
@@ -153,6 +153,12 @@ export async function loadEtcdPort(
       close: (timeoutMs) => front.close(timeoutMs),
     };
   };
+}
+
+/** Names the setting that limits the history, or returns null if the history is kept until a client compacts it. */
+function historyLimitOf(etcd: ResolvedEtcd): "historyRetention" | "maxHistoryBytes" | null {
+  if (etcd.retentionMs !== undefined) return "historyRetention";
+  return etcd.keepsHistory ? null : "maxHistoryBytes";
 }
 
 /** Returns the URL to advertise for a port that was bound as `port`. `nodeHost` is the node's own advertised host. */

@@ -55,9 +55,10 @@ export class GoneFiles {
     // `error` is set while the files are gone, and null while they are in place.
     if (error !== before) this.#onChange(error);
     if (error === null && files.watch.inventory !== undefined) await this.#scrubLastingChanges();
+    if (error === null) return;
 
-    // With `replaceLostData`, once the files have been gone for `REPLACE_AFTER_MS`, stop to get a fresh copy.
-    if (error === null || !config.replaceLostData || runtime.clock.now() < this.#goneAtMs + REPLACE_AFTER_MS) return;
+    const wantsFreshCopy = config.replaceLostData && runtime.clock.now() >= this.#goneAtMs + REPLACE_AFTER_MS;
+    if (!wantsFreshCopy) return;
     if (await this.#isMajorityHealthy()) this.#stop(new FilesGoneError(error.file, REPLACEMENT));
   }
 
@@ -71,8 +72,10 @@ export class GoneFiles {
     const { signal } = ended;
     const repair = async (): Promise<void> => {
       // Take lost locks again. If a segment or a lock is still missing after that, nothing can be repaired.
-      const missingPath = await files.watch.relock();
-      if (typeof missingPath === "string") return;
+      const stillMissingPath = await files.watch.relock();
+      const isUnrepairable = typeof stillMissingPath === "string";
+      if (isUnrepairable) return;
+
       await this.#scrubbing;
       const changed = await files.watch.findChanged();
       if (signal.aborted) return;
@@ -124,7 +127,7 @@ export class GoneFiles {
       const paths = within.map(({ path }) => path);
       const group = [...groups.values()].find(({ name }) => files.realDirectoryOf(name) === directory);
       // A directory of no group is the node's own, which holds its identity file, node.json.
-      const damagedCount = await (group?.integrity.scrubNow() ?? files.scrubIdentity());
+      const damagedCount = await (group === undefined ? files.scrubIdentity() : group.integrity.scrubNow());
 
       // Make the watch accept each file as it is now, so that it does not report the same change again.
       for (const file of within) file.accept();
@@ -145,11 +148,11 @@ export class GoneFiles {
     for (const group of groups.values()) group.suspension.set(error);
   }
 
-  /** A program without a logger must hear of lost files too. */
+  /** A program without a logger gets a process warning, unless the files are only on a simulated disk. */
   #report(level: "warn" | "error", message: string): void {
     const { logger, options } = this.#node;
-    const isOwnDisk = options.disk === undefined || isRealDisk(options.disk);
-    if (options.logger === undefined && isOwnDisk) {
+    const isOnRealDisk = options.disk === undefined || isRealDisk(options.disk);
+    if (options.logger === undefined && isOnRealDisk) {
       emitWarning(message);
     } else {
       logger[level]({}, message);

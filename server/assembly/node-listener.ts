@@ -47,9 +47,10 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   servers.peer.addService(joining.service);
   servers.peer.addService(parts.files.space.service);
   servers.peer.addService(makePreferenceService(parts.groups));
-  servers.peer.addService(makePeerService((...who) => joining.meet(...who)));
+  // With `Meet`, a peer introduces itself: it sends its id, and that of its data directory.
+  servers.peer.addService(makePeerService((...introduction) => joining.meet(...introduction)));
 
-  // Clients learn of new members with a long poll. `followers` tracks those clients, and is unrelated to Raft's role.
+  // Clients learn of new members with a long poll, and `pollObserver` tracks those clients.
   const { service: announcements, followers: pollObserver } = parts.system.announcements;
   for (const server of [servers.peer, servers.client]) server.addService(announcements);
   servers.client.addService(
@@ -68,9 +69,9 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     keys: () => [NODE_GROUP, ...parts.listed.keys()],
   };
 
-  // The clients' services get two wrappers. The inner one improves an error. The outer one tells users to retry their
-  // calls to custom groups while this node's replica of the users lags.
-  const client = underCurrentUsers(explainPrivateGroups(groupServices(groups, "client"), parts), parts.users, myid);
+  const clientServices = explainPrivateGroups(groupServices(groups, "client"), parts);
+  // Users are told to retry their calls to custom groups while this node's replica of the users lags.
+  const client = underCurrentUsers(clientServices, parts.users, myid);
 
   const { host, port } = address;
   return listen({
@@ -83,6 +84,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     ...parts.transportOptions,
     connectionBudget: parts.connectionBudget,
     ...parts.peers.listenOptions,
+    // A client whose login is refused cannot poll the members, so `pollObserver` is told of such logins.
     users: parts.users === null ? undefined : usersOfPort(parts.users, pollObserver),
     // Without authentication every client is an operator, and a connection is no login.
     onLogin: parts.users === null ? undefined : (caller) => parts.access.audit.recordLogin(caller, "native"),

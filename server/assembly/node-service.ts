@@ -2,8 +2,8 @@
 // verification, users and members. Most errors are sent as data, so that their code reaches the client.
 //
 // `access.operate` (users/access.ts) checks that the caller is an operator, and then queues the command: operator
-// commands run one at a time, with a cooldown after each. A command that `isCheap` gets the shortest cooldown. One that
-// `isReplaceable` is superseded by a newer one, and so holds the queue for less time.
+// commands run one at a time, with a cooldown after each. A command that `isCheap` gets the shortest cooldown. If one
+// that `isReplaceable` is slow, the next may begin sooner than usual, because a newer command supersedes it.
 
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../raft/internal.js";
@@ -70,14 +70,8 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Transfer: (args: unknown, caller) => {
       const [group, target] = parseGroupAndNode(args);
       const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
-      // Two optional arguments follow the group and the target: for a retry, the time since the first attempt ended,
-      // and the time that the client has left. Both are corrected for the wait in the queue.
-      const [, , sentAgeMs, sentLeftMs] = args as unknown[];
-      const act = (queuedMs: number): Promise<void> => {
-        const ageMs = typeof sentAgeMs === "number" ? sentAgeMs + queuedMs : undefined;
-        const leftMs = typeof sentLeftMs === "number" ? sentLeftMs - queuedMs : undefined;
-        return node.transferOnce({ group, target: target ?? undefined, ageMs, leftMs });
-      };
+      const act = (queuedMs: number): Promise<void> =>
+        node.transferOnce({ group, target: target ?? undefined, ...transferTimesOf(args, queuedMs) });
       return toReply(group, () => access.operate(caller, what, act, { isReplaceable: true }));
     },
     Snapshot: (args: unknown, caller) => {
@@ -96,6 +90,7 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       toReply(null, async () => {
         await access.checkOperator(caller, "list the users");
         const { users, removed } = await node.userTable();
+        // The overview has what the operator's client needs to issue secrets, and names the users who need a new one.
         const overview = rotation.overview(users);
         return { users, removed, ...(overview && { overview }) };
       }),
@@ -119,7 +114,9 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
         throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
       }
       const group = checkGroup(uncheckedGroup);
-      const what = `${dryRun ? "check" : "admit"} shard group ${quote(group.name)} at ${clip(JSON.stringify(group.servers), 500)}`;
+      const addresses = clip(JSON.stringify(group.servers), 500);
+      const what = `${dryRun ? "check" : "admit"} shard group ${quote(group.name)} at ${addresses}`;
+
       // Operator commands run one at a time, and an admission waits for another cluster. So only an empty command takes
       // its turn in that queue, and the admission runs afterwards.
       return toReply(null, async () => {
@@ -133,11 +130,24 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       return toReply(null, () =>
         access.operate(caller, describeChange(command, access.users), async () => {
           const isDone = await node.changeUsers(command);
+          // This code also stands for a full table of users, and the message says which it is.
           if (!isDone) throw new KvraftError("NO_SUCH_USER", describeFailure(command));
         }),
       );
     },
   });
+}
+
+/**
+ * Returns the two optional arguments of `Transfer` that follow the group and the target, corrected for the wait in the
+ * queue: for a retry, the time since the first attempt ended, and the time that the client has left.
+ */
+function transferTimesOf(args: unknown, queuedMs: number): Pick<NodeTransfer, "ageMs" | "leftMs"> {
+  const [_group, _target, ageMs, leftMs] = args as unknown[];
+  return {
+    ageMs: typeof ageMs === "number" ? ageMs + queuedMs : undefined,
+    leftMs: typeof leftMs === "number" ? leftMs - queuedMs : undefined,
+  };
 }
 
 function parseGroupAndNode(args: unknown): [group: string, node: number | null] {

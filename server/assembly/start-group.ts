@@ -14,11 +14,15 @@ import { stateLimitsOf } from "../config/state-limits.js";
 import { engineOptionsOf } from "../group/config.js";
 import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
 import { PREFERENCE_SERVICE } from "../group/leader-preference.js";
+import type { GroupOptions } from "../group/options.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import { needsListing } from "../identity/member-state.js";
 import type { System } from "../membership/system.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { warnOfMachine, watchedSettingsOf } from "./machine-warnings.js";
+
+/** This value of `maxRaftState` turns snapshots off. */
+const NO_SNAPSHOTS = -1;
 
 interface GroupParts extends NodeParts {
   readonly system: System;
@@ -36,52 +40,23 @@ export function isListed({ users }: Pick<NodeParts, "users">, group: string): bo
 
 /** Starts a group whose storage the node has opened. */
 export function startGroup(node: GroupParts, group: string, admission: AdmissionFilter, hasPort: boolean): Group {
-  const { config, identity, options, peers, runtime } = node;
-  const { guard, audit } = node.access;
-  const stateMachine = node.stateMachines[group];
+  const { config, options, runtime } = node;
   const isVisible = isListed(node, group);
-
-  // `admission.end` adds the incarnations to each message. Messages go to the member's listed address. The last
-  // argument leads to the address that the node with this id has announced, and serves only a Paxos replica that
-  // catches up.
-  const endOf = (member: Member): ClientEnd =>
-    admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
-  // A group that is added after the members have changed must not begin with the founders, or two disjoint majorities
-  // could each start a log. The node is then "fenced" from doing so (membership/group-starts.ts).
-  const isFenced = (): boolean => node.system.starts.isFenced(group);
-  // A leader that steps down for an operator or over its disk pauses `preferredLeaders` on all nodes, so that the next
-  // leader does not hand the group straight back.
-  const announcePause = (): void => {
-    for (const id of peers.ids) void peers.call(id, `${PREFERENCE_SERVICE}.Pause`, group);
-  };
-
+  // The log size that triggers a snapshot. For a custom state machine, a value in `groupSettings` overrides it.
   const maxRaftState = options.maxRaftStates?.[group] ?? config.maxRaftState;
+
   const started = new Group({
     name: group,
     runtime,
     logger: node.logger,
+    // Three parties follow a group: the node's events, its metrics, and the hooks of the option `watch`.
     listener: isVisible ? node.events : unlistedListener(node),
     observer: isVisible ? node.metrics?.observerOf(group) : undefined,
     watcher: isVisible ? options.watch?.(group) : undefined,
     storage: node.files.storageOf(group),
     space: node.files.space,
     consensus: engineOptionsOf(config, runtime, resolveLimits(options.limits).maxFrameBytes, hasPort),
-    peers: {
-      ids: identity.founders,
-      myid: node.id,
-      ends: peers.endsOf(group),
-      members: {
-        endOf: isVisible ? endOf : (member) => silentUntilMemberChanges(node.clusterView, endOf(member)),
-        incarnation: identity.memberIncarnation,
-        // A joining node does not campaign until a leader has added its incarnation. If that is known now, pass `true`.
-        // Otherwise pass a function, which the engine asks before each campaign: a node that replaces its lost data,
-        // for example, learns only later from its peers whether it must be added again.
-        isJoining: needsListing(identity.state) || (() => needsListing(identity.state) || isFenced()),
-      },
-      admission,
-      isFenced,
-      announcePause,
-    },
+    peers: peerOptionsOf(node, group, admission),
     service: {
       maxRaftState,
       maxPendingBytes: config.maxPendingBytes,
@@ -96,22 +71,78 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       ...(group === USERS_GROUP && { scrubOthers: () => node.files.scrubIdentity() }),
       copyFrom: (id, signal, store) => node.backups.copyOf(group, id, signal, store),
     },
-    state:
-      stateMachine === undefined
-        ? { kind: "kv", guard: node.users === null ? undefined : guard, audit, settings: config }
-        : { kind: "custom", stateMachine, settings: watchedSettingsOf(node, group) },
+    state: stateOptionsOf(node, group),
   });
   started.raft[Internal.preferredLeaders] = config.preferredLeaders ?? [];
+  // A cluster that is about to be sharded holds back writes and watches until then.
   if (options.awaitsShards === true) started.kv?.awaitShards();
 
-  // `maxRaftState` is the log size that triggers a snapshot. A value for this group, in `groupSettings` or else in
-  // `maxRaftStates`, overrides the node's. -1 turns snapshots off. If the program has set none of these, a small store
-  // also takes snapshots before its log reaches the default size.
-  const groupMaxRaftState = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
-  const takesEarlySnapshots = (groupMaxRaftState ?? options.maxRaftState) === undefined;
-  const takesSnapshots = (groupMaxRaftState ?? maxRaftState) !== -1;
+  const takesSnapshots = (options.groupSettings?.[group]?.maxRaftState ?? maxRaftState) !== NO_SNAPSHOTS;
+  // A small store also takes snapshots before its log reaches the default size.
+  const takesEarlySnapshots = hasDefaultMaxRaftState(options, group);
   warnOfMachine(node, started, takesSnapshots);
   return node.files.adopt(started, takesSnapshots, takesEarlySnapshots);
+}
+
+function hasDefaultMaxRaftState(options: GroupParts["options"], group: string): boolean {
+  const ofGroup = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
+  return (ofGroup ?? options.maxRaftState) === undefined;
+}
+
+/** Returns how the group's replica reaches its peers, and when it may take part. */
+function peerOptionsOf(node: GroupParts, group: string, admission: AdmissionFilter): GroupOptions["peers"] {
+  const { identity, peers } = node;
+
+  const endOf = (member: Member): ClientEnd => {
+    const atListedAddress = peers.endOf(member, group);
+    // Only a Paxos replica that catches up uses the address that the peer itself has announced.
+    const atAnnouncedAddress = peers.callerEndOf(member.id, group);
+    // The filter adds the incarnations to each message.
+    return admission.end(atListedAddress, member, atAnnouncedAddress);
+  };
+  const hiddenEndOf = (member: Member): ClientEnd => silentUntilMemberChanges(node.clusterView, endOf(member));
+
+  // A group that is added after the members have changed must not begin with the founders, or two disjoint majorities
+  // could each start a log. The node is then "fenced" from doing so (membership/group-starts.ts).
+  const isFenced = (): boolean => node.system.starts.isFenced(group);
+
+  // A joining node does not campaign until a leader has added its incarnation to the members. A node may learn only
+  // later that it is joining, as when it replaces its lost data. So the engine asks again before each campaign.
+  const isJoiningFromStart = needsListing(identity.state);
+  const isJoiningNow = (): boolean => needsListing(identity.state) || isFenced();
+
+  // A leader that steps down for an operator or over its disk pauses `preferredLeaders` on all nodes, so that the next
+  // leader does not hand the group straight back.
+  const announcePause = (): void => {
+    for (const id of peers.ids) void peers.call(id, `${PREFERENCE_SERVICE}.Pause`, group);
+  };
+
+  return {
+    ids: identity.founders,
+    myid: node.id,
+    ends: peers.endsOf(group),
+    members: {
+      endOf: isListed(node, group) ? endOf : hiddenEndOf,
+      incarnation: identity.memberIncarnation,
+      isJoining: isJoiningFromStart ? true : isJoiningNow,
+    },
+    admission,
+    isFenced,
+    announcePause,
+  };
+}
+
+/** Describes the group's state machine: the key/value store, or a custom one. */
+function stateOptionsOf(node: GroupParts, group: string): GroupOptions["state"] {
+  const stateMachine = node.stateMachines[group];
+  if (stateMachine !== undefined) {
+    // These are the group's settings, with an `isCommand` that warns if it returns a promise.
+    const settings = watchedSettingsOf(node, group);
+    return { kind: "custom", stateMachine, settings };
+  }
+
+  const { guard, audit } = node.access;
+  return { kind: "kv", guard: node.users === null ? undefined : guard, audit, settings: node.config };
 }
 
 /**

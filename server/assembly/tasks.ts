@@ -68,7 +68,7 @@ interface TaskInputs {
   /** False for the node of an embedded store, which has neither peers nor remote clients. */
   readonly hasPort: boolean;
   readonly joining: Joining;
-  readonly reports: MemoryReports | null;
+  readonly memoryReports: MemoryReports | null;
   readonly userTable: () => Promise<UserTable>;
 }
 
@@ -78,7 +78,7 @@ interface TaskInputs {
  * A falsy element stands for a task that this node does not need.
  */
 export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | null | undefined)[] {
-  const { hasPort, joining, reports, userTable } = inputs;
+  const { hasPort, joining, memoryReports, userTable } = inputs;
   const { config, etcd, files, runtime, system, users } = node;
   const { isPersistent } = node.identity;
   const tls = config.tls ?? config.etcdTls;
@@ -92,6 +92,7 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
       name: `comparing the replicas of group ${name}`,
       run: () => integrity.startComparing(),
     })),
+    // This notes when the node's replica of the users has first caught up, which logins need to know.
     hasPort && users && { name: "confirming the users", run: (signal) => confirmUsers(users, runtime.clock, signal) },
     hasPort && { name: "checking the node's own name", run: () => logLoopbackWarning(node, node.logger) },
     etcd && { name: "warming up the etcd port", run: etcd.warmUp },
@@ -101,17 +102,18 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
       { name: `scrubbing group ${name}`, run: () => integrity.scrub(), everyMs: config.verifyInterval },
     ]),
     etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
+    // A group that is new in the settings waits until the system group has recorded its first members.
     hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
-    reports && { name: "learning the members' memory", run: () => reports.poll(), everyMs: MEMORY_POLL_MS },
+    memoryReports && { name: "learning the members' memory", run: () => memoryReports.poll(), everyMs: MEMORY_POLL_MS },
     { name: "changing the members", run: (signal) => system.start(signal), onFatal },
-    // After a change of the nodes' secret, users still recognize a node by the old secret's keys (users/rotation.ts).
+    // This keeps users able to connect after the nodes' secret has changed (users/rotation.ts).
     hasPort && { name: "storing the previous secret's keys", run: () => node.rotation.start() },
     tls && { name: "checking the certificates", run: () => node.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
     hasPort && { name: "moving shards", run: () => startMovers(node, userTable) },
     isPersistent && { name: "watching the files", run: () => node.goneFiles.check(), everyMs: FILE_CHECK_MS },
     isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
     { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
-    isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
+    isPersistent && { name: "repairing the node's files", run: (signal) => files.repairAndScrub(signal), onFatal },
     isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
     (hasPort || isPersistent) && {
       name: "timing the disk and the links",
@@ -126,6 +128,7 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
     // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
     hasPort && { name: "joining the cluster", run: (signal) => joining.join(signal), onFatal },
     hasPort && { name: "naming the cluster", run: (signal) => system.name(signal), onFatal },
+    // A cluster that is restored from a backup commits its nodes' addresses to the system group's log.
     hasPort && { name: "logging restored members", run: (signal) => system.logRestoredMembers(signal), onFatal },
   ];
 }

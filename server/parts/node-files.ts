@@ -8,7 +8,7 @@
 // A node that finds damage replaces itself in three steps:
 //
 // 1. It takes a new incarnation in memory, and starts the affected groups empty, on a storage that leaves their files
-//    alone. It does not answer empty nodes that want to begin a new cluster, so it cannot give them a majority.
+//    alone. It only looks empty, so it does not help new nodes to a majority that would begin an empty cluster.
 // 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced
 //    (../membership/joining.ts). Until then, nothing on disk has changed, so a temporary fault that hits most nodes'
 //    disks does no harm.
@@ -73,7 +73,7 @@ const DAMAGE_ADVICE = "this node asks its cluster for a fresh copy, and keeps th
 
 /**
  * At its start, a node calls `openIdentity`, then `open` for the groups' storages, and then `adopt` for each group that
- * it has started. While it runs, background tasks call `maintain`, `sampleFreeSpace` and `shrink`.
+ * it has started. While it runs, background tasks call `repairAndScrub`, `sampleFreeSpace` and `shrink`.
  *
  * There is one disk, in three layers: `reserve.disk` wraps `watch.disk`, which wraps the plain `options.disk`. The logs
  * and node.json are written through the outermost layer.
@@ -108,14 +108,17 @@ export class NodeFiles {
 
     this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
-    // Repairs set old files aside, and `keeper.keptFiles` tracks those, by directory. This entry is for the node's own
-    // directory, and `adopt` adds one for each group.
-    this.space.keeper.keptFiles.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
+
+    // Track the old files that repairs set aside in the node's own directory. `adopt` does so for each group's.
+    const { keeper } = this.space;
+    keeper.keptFiles.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
   }
 
   get identity(): Identity {
     return this.#identity as Identity;
   }
+
+  // Starting, in the order of the calls.
 
   /** Opens node.json. Call it before any other method. @throws what `Identity.open` throws. */
   async openIdentity(): Promise<Identity> {
@@ -128,137 +131,6 @@ export class NodeFiles {
       if (warning !== undefined) this.#warn(warning);
     }
     return this.#identity;
-  }
-
-  /** An embedded node often has no logger, and then emits a process warning. */
-  #warn(message: string): void {
-    const { config, logger, runtime } = this.#options;
-    if (logger === silentLogger) {
-      runtime.warn?.(message);
-    } else {
-      logger.warn({ dir: config.dataDir }, message);
-    }
-  }
-
-  /**
-   * Registers a group that has started, and returns it. The node then keeps space for the group's snapshots, and frees
-   * the space of the data that the group deletes. With `takesEarlySnapshots`, a key/value group may take a snapshot
-   * before its log has reached `maxRaftState` (../space/snapshot-rules.ts).
-   */
-  adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
-    const { logger, runtime } = this.#options;
-    const { clock } = runtime;
-    const storage = this.#storages.get(group.name);
-    const warn = (message: string): void => this.#warn(message);
-
-    // The keeper reserves space for the group's next snapshot. A node without persistence has no `storage`.
-    const groupSpace = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
-    this.#groups.push(group);
-    const { keeper } = this.space;
-    if (groupSpace !== undefined) keeper.groups.push(groupSpace);
-
-    // A key/value group gets a planner, which takes the snapshots that free the space of deleted data.
-    if (group.kv !== null) {
-      const report = reportTo({ logger, group: group.name }, "an optional snapshot has failed");
-      const parts = { group, kv: group.kv, files: groupSpace, keeper, runtime, report, signal: this.#closed.signal };
-      const planner = new SnapshotPlanner({ ...parts, takesSnapshots, takesEarlySnapshots });
-      if (takesEarlySnapshots) group.onWrite = planner.onWrite;
-      this.#planners.push(planner);
-    }
-
-    // Track the files that repairs set aside in the group's directory.
-    if (storage === undefined) return group;
-    const replica = { group, storage: storage.durable };
-    keeper.keptFiles.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
-    return group;
-  }
-
-  /**
-   * How far the first group has loaded its data after the start, or null if it is not loading. This serves the
-   * embedded store of `openStore`, which has only that group.
-   */
-  get loading(): Loading | null {
-    return this.space.keeper.groups[0]?.replay.loading ?? null;
-  }
-
-  /** Whether a group has replayed a long log at the start, and has yet to write the snapshot that replaces that log. */
-  get owesSnapshot(): boolean {
-    return this.#planners.some(({ owesSnapshot }) => owesSnapshot);
-  }
-
-  /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
-  async shrink(signal: AbortSignal): Promise<void> {
-    this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
-    for (const planner of this.#planners) planner.snapshotEarlyIfDue();
-    // A node that is short of space replaces its logs anyway, in the order that frees the most.
-    for (const planner of this.#planners) if (this.space.keeper.state === "ok") await planner.shrinkIfOversized(signal);
-  }
-
-  /** Returns the path of a file that is missing now. It does not wait long for a disk that hangs. */
-  async missingFile(): Promise<string | undefined> {
-    const { config, runtime } = this.#options;
-    if (!config.enableDataPersistence) return undefined;
-    const finding = withDeadline(
-      runtime.clock,
-      "check",
-      { timeoutMs: FILE_CHECK_TIMEOUT_MS },
-      this.watch.findMissing(),
-    );
-    return (await finding.catch(() => null)) ?? undefined;
-  }
-
-  /** Whether a group that still runs has damaged files to replace. */
-  get isRepairing(): boolean {
-    return this.#groups.some(
-      ({ name, failure }) => failure === null && this.storageOf(name)?.durable.stats().damagedFiles,
-    );
-  }
-
-  /** Whether a file is damaged, or has changed since its last scrub. It does not wait long for a disk that hangs. */
-  async hasUnrepaired(): Promise<boolean> {
-    if (this.watch.inventory === undefined) return false;
-    if (this.stats().some(({ damagedFiles }) => damagedFiles)) return true;
-    const finding = withDeadline(
-      this.#options.runtime.clock,
-      "check",
-      { timeoutMs: FILE_CHECK_TIMEOUT_MS },
-      this.watch.findChanged(),
-    );
-    return (await finding.catch(() => [])).length > 0;
-  }
-
-  realDirectoryOf(group: string): string {
-    const { dataDir, myid } = this.#options.config;
-    return this.watch.realPath(groupDirectory(dataDir, myid, group));
-  }
-
-  /**
-   * Compacts the log, so that the files are small and quick to load. Only the embedded store of `openStore` does this,
-   * and it has a single group. It never rejects, because the log has all data anyway.
-   */
-  async prepareToClose(limits: CallOptions): Promise<void> {
-    const { logger } = this.#options;
-    if (await this.missingFile()) return;
-    try {
-      await this.#planners[0]?.beforeClose(limits);
-    } catch (err) {
-      logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer");
-    }
-  }
-
-  stats(): StorageStats[] {
-    return Array.from(this.#storages.values(), ({ durable }) => durable.stats());
-  }
-
-  /** The time after which this disk counts as hung, not merely as slow. */
-  get hangTimeoutMs(): number {
-    // Allow for the slowest of the groups' last syncs, but add no time for the size of a write (0 bytes).
-    return diskHangTimeoutMs(0, Math.max(0, ...this.stats().map(({ lastSyncMs }) => lastSyncMs)));
-  }
-
-  /** Returns a group's storage, or null if the node has no persistence. */
-  storageOf(group: string): GroupStorage | null {
-    return this.#storages.get(group) ?? null;
   }
 
   /**
@@ -274,8 +146,9 @@ export class NodeFiles {
 
     const isSuperseded = config.replaceLostData && (await isOutdated(identity, config.address, this.#options.peers()));
     if (isSuperseded) await identity.noteOutdated(runtime);
-    // `replaceLost` returns an error, without throwing it, if `replaceLostData` seems needless because no log is
-    // missing. The error is thrown below, unless opening the groups finds damage.
+
+    // Take a new incarnation if logs are missing. If none is, `replaceLostData` may be a mistake, and the result
+    // is the error for that. It counts only if opening the groups finds no damage either.
     const nothingLostError = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
     if (isSuperseded) {
       logger.warn({ dir: identity.directory }, OUTDATED_WARNING);
@@ -319,8 +192,8 @@ export class NodeFiles {
     return {
       group,
       dir: groupDirectory(config.dataDir, config.myid, group),
-      // node.json records the log's newest segment (`witness`), and where the log ended at a clean stop
-      // (`noteClosedEnd`). With these records, the next start detects a log that has lost its end.
+      // These two let the next start detect a log that has lost its end. node.json bears witness to the log's newest
+      // segment, and records where the log ended at a clean stop.
       witness: () => identity.witnessOf(group),
       noteClosedEnd: async (end) => {
         // A start that fails because another group is damaged leaves node.json as it was.
@@ -336,22 +209,90 @@ export class NodeFiles {
   }
 
   /**
-   * Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError
+   * Registers a group that has started, and returns it. The node then keeps space for the group's snapshots, and frees
+   * the space of the data that the group deletes. With `takesEarlySnapshots`, a key/value group may take a snapshot
+   * before its log has reached `maxRaftState` (../space/snapshot-rules.ts).
    */
-  async maintain(signal: AbortSignal): Promise<void> {
-    const { config, logger, runtime } = this.#options;
-    const { identity } = this;
-    if (identity.isDamaged) {
-      await identity.repaired;
-      await Promise.all(Array.from(this.#storages.values(), (storage) => storage.beginAnew(signal)));
-      logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
+  adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
+    const { logger, runtime } = this.#options;
+    const { clock } = runtime;
+    const storage = this.#storages.get(group.name);
+    const warn = (message: string): void => this.#warn(message);
+
+    // The keeper reserves space for the group's next snapshot. A node without persistence has no `storage`.
+    const groupSpace = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
+    this.#groups.push(group);
+    const { keeper } = this.space;
+    if (groupSpace !== undefined) keeper.groups.push(groupSpace);
+
+    // A key/value group gets a planner, which takes the snapshots that free the space of deleted data.
+    if (group.kv !== null) {
+      const planner = new SnapshotPlanner({
+        group,
+        kv: group.kv,
+        files: groupSpace,
+        keeper,
+        takesSnapshots,
+        takesEarlySnapshots,
+        runtime,
+        signal: this.#closed.signal,
+        report: reportTo({ logger, group: group.name }, "an optional snapshot has failed"),
+      });
+      if (takesEarlySnapshots) group.onWrite = planner.onWrite;
+      this.#planners.push(planner);
     }
 
-    while (!signal.aborted) {
-      await this.scrubIdentity();
-      if (config.verifyInterval === 0) return;
-      await runtime.clock.sleep(config.verifyInterval, signal);
-    }
+    // Track the files that repairs set aside in the group's directory.
+    if (storage === undefined) return group;
+    const replica = { group, storage: storage.durable };
+    keeper.keptFiles.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
+    return group;
+  }
+
+  /** Closes the storages that no group has taken over. */
+  async closeExcept(groups: ReadonlyMap<string, unknown>): Promise<void> {
+    for (const [group, { durable }] of this.#storages) if (!groups.has(group)) await durable.close();
+  }
+
+  // The state of the files.
+
+  /**
+   * How far the first group has loaded its data after the start, or null if it is not loading. This serves the
+   * embedded store of `openStore`, which has only that group.
+   */
+  get loading(): Loading | null {
+    const firstGroup = this.space.keeper.groups[0];
+    return firstGroup === undefined ? null : firstGroup.replay.loading;
+  }
+
+  /** Whether a group has replayed a long log at the start, and has yet to write the snapshot that replaces that log. */
+  get owesSnapshot(): boolean {
+    return this.#planners.some(({ owesSnapshot }) => owesSnapshot);
+  }
+
+  stats(): StorageStats[] {
+    return Array.from(this.#storages.values(), ({ durable }) => durable.stats());
+  }
+
+  /** The time after which this disk counts as hung, not merely as slow. */
+  get hangTimeoutMs(): number {
+    // Allow for the slowest of the groups' last syncs, but add no time for the size of a write (0 bytes).
+    return diskHangTimeoutMs(0, Math.max(0, ...this.stats().map(({ lastSyncMs }) => lastSyncMs)));
+  }
+
+  /** Returns a group's storage, or null if the node has no persistence. */
+  storageOf(group: string): GroupStorage | null {
+    return this.#storages.get(group) ?? null;
+  }
+
+  // Disk space.
+
+  /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
+  async shrink(signal: AbortSignal): Promise<void> {
+    this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
+    for (const planner of this.#planners) planner.snapshotEarlyIfDue();
+    // A node that is short of space replaces its logs anyway, in the order that frees the most.
+    for (const planner of this.#planners) if (this.space.keeper.state === "ok") await planner.shrinkIfOversized(signal);
   }
 
   /**
@@ -374,16 +315,95 @@ export class NodeFiles {
     this.isOutOfInodes = isOut;
   }
 
+  // Finding and repairing damage.
+
+  /**
+   * Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError
+   */
+  async repairAndScrub(signal: AbortSignal): Promise<void> {
+    const { config, logger, runtime } = this.#options;
+    const { identity } = this;
+
+    // Step 3 of a replacement.
+    if (identity.isDamaged) {
+      await identity.repaired;
+      await Promise.all(Array.from(this.#storages.values(), (storage) => storage.beginAnew(signal)));
+      logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
+    }
+
+    while (!signal.aborted) {
+      await this.scrubIdentity();
+      if (config.verifyInterval === 0) return;
+      await runtime.clock.sleep(config.verifyInterval, signal);
+    }
+  }
+
   /** Checks node.json, and replaces it if it is damaged. Resolves to the number of damaged files, 0 or 1. */
   async scrubIdentity(): Promise<number> {
     const { logger } = this.#options;
     const { identity } = this;
+    if (!identity.isPersistent || identity.isDamaged) return 0;
+
     const report = reportTo({ logger }, "a scrub or repair of node.json has failed; retrying");
-    // `scrub` does the check and the repair, and resolves to whether the file was damaged.
-    if (!identity.isPersistent || identity.isDamaged || !(await identity.scrub().catch(report))) return 0;
+    const wasReplaced = await identity.scrub().catch(report);
+    if (!wasReplaced) return 0;
 
     logger.error({ dir: identity.directory }, "node.json was damaged and is replaced; check the disk");
     return 1;
+  }
+
+  /** Returns the path of a file that is missing now. It does not wait long for a disk that hangs. */
+  async missingFile(): Promise<string | undefined> {
+    const { config, runtime } = this.#options;
+    if (!config.enableDataPersistence) return undefined;
+    const finding = withDeadline(
+      runtime.clock,
+      "check",
+      { timeoutMs: FILE_CHECK_TIMEOUT_MS },
+      this.watch.findMissing(),
+    );
+    return (await finding.catch(() => null)) ?? undefined;
+  }
+
+  /** Whether a group that still runs has damaged files to replace. */
+  get isRepairing(): boolean {
+    return this.#groups.some(
+      ({ name, failure }) => failure === null && this.storageOf(name)?.durable.stats().damagedFiles,
+    );
+  }
+
+  /** Whether a file is damaged, or has changed since its last scrub. It does not wait long for a disk that hangs. */
+  async hasUnrepaired(): Promise<boolean> {
+    if (this.watch.inventory === undefined) return false;
+    if (this.stats().some(({ damagedFiles }) => damagedFiles)) return true;
+    const finding = withDeadline(
+      this.#options.runtime.clock,
+      "check",
+      { timeoutMs: FILE_CHECK_TIMEOUT_MS },
+      this.watch.findChanged(),
+    );
+    return (await finding.catch(() => [])).length > 0;
+  }
+
+  realDirectoryOf(group: string): string {
+    const { dataDir, myid } = this.#options.config;
+    return this.watch.realPath(groupDirectory(dataDir, myid, group));
+  }
+
+  // Closing.
+
+  /**
+   * Compacts the log, so that the files are small and quick to load. Only the embedded store of `openStore` does this,
+   * and it has a single group. It never rejects, because the log has all data anyway.
+   */
+  async prepareToClose(limits: CallOptions): Promise<void> {
+    const { logger } = this.#options;
+    if (await this.missingFile()) return;
+    try {
+      await this.#planners[0]?.beforeClose(limits);
+    } catch (err) {
+      logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer");
+    }
   }
 
   /** Closes node.json and the reserve after the groups, which may need both. @throws CloseTimeoutError */
@@ -399,8 +419,13 @@ export class NodeFiles {
     return withDeadline(this.#options.runtime.clock, "close", { timeoutMs }, close(), late);
   }
 
-  /** Closes the storages that no group has taken over. */
-  async closeExcept(groups: ReadonlyMap<string, unknown>): Promise<void> {
-    for (const [group, { durable }] of this.#storages) if (!groups.has(group)) await durable.close();
+  /** An embedded node often has no logger, and then emits a process warning. */
+  #warn(message: string): void {
+    const { config, logger, runtime } = this.#options;
+    if (logger === silentLogger) {
+      runtime.warn?.(message);
+    } else {
+      logger.warn({ dir: config.dataDir }, message);
+    }
   }
 }

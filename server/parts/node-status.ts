@@ -45,15 +45,15 @@ function refreshMemberState({ id, identity, groups, system }: StatusParts): Memb
   const wasNeverAdded = addedAt(identity.state) === null;
   if (wasNeverAdded) return identity.state;
 
-  // `raft` is a group's consensus engine, which may also be Paxos. With Paxos, a promotion that is stored but not
-  // chosen gives no vote yet. So the latest member list counts only if this node is among the voters in effect
-  // (`status().members`). Otherwise the committed list counts.
+  // In Raft, a promotion takes effect once it is in the log, but in Paxos only once it is committed. `raft` may be
+  // either engine, so the latest member list counts only if the engine already treats this node as a voter.
   const lists = Array.from(groups.values(), ({ raft }) => {
     const { latest, committed } = raft.members();
-    return raft.status().members.includes(id) ? latest : committed;
+    const isVoter = raft.status().members.includes(id);
+    return isVoter ? latest : committed;
   });
-  const isPlaced = hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
-  identity.observe({ type: isPlaced ? "placed" : "unplaced" });
+  const hasIntendedRole = hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
+  identity.observe({ type: hasIntendedRole ? "placed" : "unplaced" });
   return identity.state;
 }
 
@@ -79,6 +79,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     hiddenSystem !== undefined && (supports(clusterVersion, "memberChanges") || hiddenSystem.failure !== null);
 
   const state = refreshMemberState(parts);
+  // A new member's promotion may wait until a shard map lists its address.
   const changeWaitsFor = parts.system.announcements.obstacle();
   const keptFiles = keptFilesStatus(parts.files.space.keeper.keptFiles);
   const loopback = loopbackWarning(parts);
@@ -91,15 +92,21 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     release: RELEASE,
     clusterVersion,
     maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),
+
+    // The ports.
     address: addressText(transport.address),
     advertised: addressText(transport.advertised),
     ...(loopback && { loopbackWarning: loopback }),
     http: parts.http === undefined ? null : addressText(parts.http.address),
     // A node with `etcdPort` reports either that port's status, or that the port is not open yet.
     ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
+
+    // Warnings about credentials. The default user is "open" if it may use every key although other users exist.
     ...(expiryWarnings.length > 0 && { expiryWarnings }),
     ...(previousSecret && { previousSecret }),
     ...(parts.users?.isDefaultOpen === true && { isDefaultOpen: true }),
+
+    // The process and its disk.
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
@@ -113,8 +120,11 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     ...(keptFiles && { keptFiles }),
     isDamaged: parts.identity.isDamaged,
     damageFound: parts.identity.damageFound,
+
+    // The node's part in the cluster.
     engine: parts.config.engine,
     memberState: state.name,
+    // Whether this node would found a new cluster by itself if its disk were empty.
     foundsAlone: parts.config.nodes.length === 1,
     // An operator who has replaced a disk waits for this field before stopping the next node. So it stays false until
     // the node has been promoted.
@@ -125,6 +135,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     desired: parts.system.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: state.name === "removed",
+
+    // The connections.
     peers,
     clients: connections.filter(({ role }) => role === "client").length,
     connections: { used, limit: limits.clients, setBy: limits.setBy },

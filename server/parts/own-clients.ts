@@ -53,8 +53,9 @@ export class OwnClients {
       }
 
       // The router serves a sharded store. If a shard group is restored from a backup, the clerk must give up its locks
-      // and leases there, and `isLost` selects their keys. That happens only later, when `facade` exists.
-      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => facade.plain.onRestored(isLost));
+      // and leases there. That happens only later, when `facade` exists.
+      const onRestored = (wasInGroup: (key: string) => boolean): void => facade.plain.onRestored(wasInGroup);
+      const makeRouter = (): CallRouter => this.routesOf(group).router(onRestored);
       const clerkOptions = { name: KV_SERVICE, servers: this.#serversUnlessClosing(group), makeRouter };
       const facade: ClerkFacade = new ClerkFacade({ ...this.#commonOptions(group), ...clerkOptions });
       return facade.clerk;
@@ -66,7 +67,7 @@ export class OwnClients {
     if (this.#nodeState.isClosed) throw new ClosedError();
     return getOrMake(this.#routes, group.name, () => {
       const { maxBytes, onWaiting } = this.#commonOptions(group);
-      // A call that is pending when the node begins to close may still need the map.
+      // These servers stay available while the node is closing, because a pending call may still need the map.
       const servers = (): ChangingServers => this.#servers(group);
       return new StoreRoutes({ link: this.#options.link, servers, maxBytes: maxBytes as number, onWaiting });
     });
@@ -81,18 +82,21 @@ export class OwnClients {
     );
   }
 
-  /** Returns the client of a group with a custom state machine. Only such a group has the service `own`. */
+  /** Returns the client of a group with a custom state machine. */
   clientOf(group: Group): GroupClient<unknown, unknown, unknown> {
     return getOrMake(this.#groupClients, group.name, () => {
-      if (group.own === null) {
+      const hasCustomMachine = group.own !== null;
+      if (!hasCustomMachine) {
         throw new InvalidArgumentError(`group "${group.name}" is a key/value group; use clerkOf("${group.name}")`);
       }
-      // "Rules" are versions of the state machine: the one that a command needs, and the one that this node has active.
-      const gate = {
+
+      // The client compares two versions of the state machine, which are called its "rules": the one that a command
+      // needs, and the one that this node has active.
+      const versionGate = {
         minRules: (command: unknown) => group.stateMachine?.minRules?.(command),
         localRules: () => group.service.versions.rules,
       };
-      const clientOptions = { name: GROUP_SERVICE, servers: this.#serversUnlessClosing(group), gate };
+      const clientOptions = { name: GROUP_SERVICE, servers: this.#serversUnlessClosing(group), gate: versionGate };
       return new GroupClient(group, { ...this.#commonOptions(group), ...clientOptions });
     });
   }
@@ -134,18 +138,24 @@ export class OwnClients {
     });
 
     const currentServers = (): ChangingServers => {
+      // If most peers refuse this node's connections, a call fails at once instead of being retried.
       const others = peers.ids.map((id) => withFailFast(endOf(id), () => peers.refusal()));
       const servers = [group.localEnd, ...others].map((end) => untilClosed(end, this.#nodeState));
       const ids = [peers.myid, ...peers.ids];
-      const onChange: ChangingServers["onChange"] = (listener) => {
-        peers.onChange(() => listener(currentServers()));
-        // A client may subscribe long after it got this array: the clerk of a shard map waits until its first call. If
-        // the peers have changed meanwhile, it gets the new array at once. `String` compares the arrays by content.
-        const havePeersChanged = String(ids.slice(1)) !== String(peers.ids);
-        if (havePeersChanged) listener(currentServers());
-      };
+      const onChange: ChangingServers["onChange"] = (listener) =>
+        this.#followPeers(ids.slice(1), () => listener(currentServers()));
       return Object.assign(servers, { ids, onChange });
     };
     return currentServers();
+  }
+
+  /**
+   * Calls `onChange` whenever the peers change, and at once if they already differ from `knownIds`. A client may
+   * subscribe long after it got its servers: the clerk of a shard map waits until its first call.
+   */
+  #followPeers(knownIds: readonly number[], onChange: () => void): void {
+    const { peers } = this.#options;
+    peers.onChange(onChange);
+    if (knownIds.join() !== peers.ids.join()) onChange();
   }
 }

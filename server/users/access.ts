@@ -28,8 +28,9 @@ const COOLDOWN_FACTOR = 9;
 const MIN_COOLDOWN_MS = 100;
 const MAX_COOLDOWN_MS = 5000;
 /**
- * A token bucket waives some long cooldowns, so that a single slow command does not make the next one time out. It
- * gains one waiver in each interval, and holds two, because a transfer and its retry are two commands.
+ * The long cooldown after a single slow command would make the next one time out. So a few long cooldowns are waived,
+ * as a token bucket allows. It gains one waiver in each interval, and holds two, because a transfer and its retry are
+ * two commands.
  */
 const WAIVER_INTERVAL_MS = 30_000;
 const MAX_WAIVERS = 2;
@@ -43,6 +44,7 @@ const MAX_HOLD_MS = 3000;
 const MAX_WAITING = 16;
 const CATCH_UP_TIMEOUT_MS = 3000;
 const CATCH_UP_POLL_MS = 20;
+const NO_PREFIXES: readonly string[] = [];
 
 /** Authorizes the callers of a node, and writes the audit log of operator commands and denied requests. */
 export class Access {
@@ -54,7 +56,7 @@ export class Access {
     // A user's request can be judged only once this node's replica of the users has caught up.
     canJudge: (caller) => !isUser(caller) || this.users.isCurrent(),
     command: (caller, op) =>
-      op[0] === OpKind.grant ? this.#grantDenial(caller) : this.#denial(caller, op, touchedByWrite),
+      op[0] === OpKind.grant ? this.#leaseDenial(caller) : this.#denial(caller, op, touchedByWrite),
     question: (caller, query) => this.#denial(caller, query, touchedByQuery),
     // Returns the prefix under which the user may write `key`. A caller without a name may write everything, so it gets
     // the empty prefix, which matches every key.
@@ -65,6 +67,7 @@ export class Access {
       this.logDenial(caller, "manage shards");
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
+    // The users that may write. The leader revokes the empty leases of all others.
     [Internal.writers]: {
       has: (name) => mayWrite(this.users.find(name)),
       read: async () => new Set((await this.#readUsers()).filter(mayWrite).map(({ name }) => name)),
@@ -149,6 +152,22 @@ export class Access {
     }
   }
 
+  /**
+   * Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one
+   * run.
+   */
+  async #acquire(): Promise<() => void> {
+    const before = this.#queueTail;
+    let end = (): void => {};
+    this.#queueTail = new Promise<void>((resolve) => (end = resolve));
+    this.#waiting++;
+    await before;
+    const cooldownMs = this.#cooldownUntilMs - this.#clock.now();
+    if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);
+    this.#waiting--;
+    return end;
+  }
+
   /** Returns the cooldown after a command that took `busyMs`. For a long one, it spends a waiver if any is left. */
   #cooldownAfter(busyMs: number, now: number): number {
     const ms = Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
@@ -174,7 +193,7 @@ export class Access {
 
   async #requireOperator(caller: Caller, what: string): Promise<void> {
     // Nodes, and operators that hold the nodes' secret, pass without a look at the users.
-    const isExempt = !isUser(caller) && caller.role !== "client";
+    const isExempt = caller.role === "node" || (caller.name === "" && caller.role !== "client");
     if (isExempt) return;
 
     await this.untilCurrent();
@@ -210,24 +229,8 @@ export class Access {
     this.audit.recordDenial(caller, what);
   }
 
-  /**
-   * Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one
-   * run.
-   */
-  async #acquire(): Promise<() => void> {
-    const before = this.#queueTail;
-    let end = (): void => {};
-    this.#queueTail = new Promise<void>((resolve) => (end = resolve));
-    this.#waiting++;
-    await before;
-    const cooldownMs = this.#cooldownUntilMs - this.#clock.now();
-    if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);
-    this.#waiting--;
-    return end;
-  }
-
   /** A lease takes space in the store, and is of no use to a user that cannot attach a key to it. */
-  #grantDenial(caller: Caller): string | null {
+  #leaseDenial(caller: Caller): string | null {
     if (!isUser(caller) || mayWrite(this.users.find(caller.name))) return null;
     this.logDenial(caller, "open a lease");
     return `${nameOf(caller)} may not open a lease, because it may write no key; ${adviceForLease(caller.name)}`;
@@ -241,8 +244,9 @@ export class Access {
     const user = this.users.find(caller.name);
     const touched = touchedBy(what);
     for (const right of ["read", "write"] as const) {
-      // Find the first key that none of the user's prefixes covers. A user that has been removed has no prefixes.
-      const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
+      // A user that has been removed has no prefixes.
+      const prefixes = user === undefined ? NO_PREFIXES : user[right];
+      const key = firstKeyOutside(prefixes, touched[right]);
       if (key === undefined) continue;
       const shown = quote(key);
       this.logDenial(caller, `${right} ${shown}`);
@@ -255,6 +259,11 @@ export class Access {
 /** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
 export function isUser({ role, name }: Caller): boolean {
   return role !== "node" && name !== "";
+}
+
+/** Returns the first key that none of the prefixes covers. */
+function firstKeyOutside(prefixes: readonly string[], keys: readonly string[]): string | undefined {
+  return keys.find((each) => !prefixes.some((prefix) => each.startsWith(prefix)));
 }
 
 function mayWrite(user: UserRecord | undefined): boolean {

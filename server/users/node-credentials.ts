@@ -61,7 +61,8 @@ export class NodeCredentials {
       try {
         if (config[setting] !== undefined) checkRenewal(setting, undefined, config[setting]);
       } catch (err) {
-        // There are no older files to keep, and the node takes up better ones as soon as they are written.
+        // A running node would refuse these files and keep its present ones. At a start it has none, so it only warns.
+        // It takes up better files as soon as they are written.
         logger.warn({ err }, "the node starts with a certificate that may not work");
       }
     }
@@ -76,8 +77,10 @@ export class NodeCredentials {
     const settings = given === undefined ? this.#settings : credentialsIn(given);
     const { etcdTls, ...keys } = resolveKeys(settings);
 
-    // Without `etcdTls` a side is undefined, so this also notices if `etcdTls` as a whole is turned on or off.
-    if (etcdTls?.hasOwnAuthority !== this.#config.etcdTls?.hasOwnAuthority) {
+    const before = this.#config.etcdTls;
+    const isTlsToggled = (etcdTls === undefined) !== (before === undefined);
+    const isAuthorityToggled = etcdTls?.hasOwnAuthority !== before?.hasOwnAuthority;
+    if (isTlsToggled || isAuthorityToggled) {
       throw new ConfigError("etcdTls", "etcdTls or its ca cannot be turned on or off while the node runs; restart it");
     }
     if (keys.tls !== undefined) this.#checkNative(keys.tls);
@@ -143,6 +146,7 @@ export class NodeCredentials {
       watch(filesOf(etcdTls), () => this.#renewEtcd(etcdTlsOf(etcdTls, this.keyring.tls as ResolvedTls | undefined)));
     }
     const poll = (): void => watches.forEach((each) => each.checkSettled());
+    // The keyring calls `poll` from here on, in place of that of the previous settings.
     this.keyring.follow({ clock: this.#clock, poll: watches.length === 0 ? undefined : poll });
   }
 
@@ -150,20 +154,21 @@ export class NodeCredentials {
     const before = this.keyring.tls;
     if (before === undefined) return;
     checkRenewal("tls", before, next);
+    // The peers must still accept the new certificate as this node's.
     checkStaysNode(this.#config.myid, before, next);
   }
 
   #renewNative(next: ResolvedTls): void {
     const { etcdTls } = this.#config;
-    const ofEtcd = this.etcdKeyring.tls as TransportTls;
+    const etcdPortTls = this.etcdKeyring.tls as TransportTls;
     this.#checkNative(next);
     // If the etcd port has its own authority, that authority must not be able to issue a node's certificate.
-    if (etcdTls?.hasOwnAuthority === true) checkSeparate(ofEtcd, next);
+    if (etcdTls?.hasOwnAuthority === true) checkSeparate(etcdPortTls, next);
 
     this.#renew("tls", this.keyring, next);
     // If the etcd port borrows the native port's authority, it gets the new one too. Without `etcdTls`, both ports
     // share one keyring, and nothing is left to do.
-    if (etcdTls?.hasOwnAuthority === false) this.etcdKeyring.renew({ tls: { ...ofEtcd, ca: next.ca } });
+    if (etcdTls?.hasOwnAuthority === false) this.etcdKeyring.renew({ tls: { ...etcdPortTls, ca: next.ca } });
   }
 
   #renewEtcd(next: ResolvedEtcdTls): void {

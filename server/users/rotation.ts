@@ -1,10 +1,16 @@
 // A node's part in changing credentials while it runs. It reloads them, and handles two kinds of change:
 //
-// - The nodes' secret changes. A user recognizes a node by a public key (`nodesKey`) that derives from that secret. So
-//   that users can still connect afterwards, the system group stores the old signing keys, "sealed" (encrypted) under
-//   the new secret (see transport/auth/signing-keys.ts). If this cluster holds the map of a sharded store, the clusters
-//   of its shard groups have the same users, and so need a copy. Only then may the operator remove the previous secret.
-// - A user's secret changes. The old one still works for a while, which is called the overlap. `afterOverlap` times it.
+// A user's secret changes. The old one still works for a while, which is called the overlap. `afterOverlap` times it.
+//
+// The nodes' secret changes. A node proves itself to users with a signing key that derives from that secret, and each
+// user's secret holds the matching public key (`nodesKey`). So the nodes must keep their old signing keys:
+//
+// 1. The operator sets the new secret, and keeps the old one as the previous secret.
+// 2. The system group stores the old signing keys, "sealed" (encrypted) under the new secret; see
+//    transport/auth/signing-keys.ts.
+// 3. If this cluster holds the map of a sharded store, it copies them to the clusters of the shard groups, which have
+//    the same users.
+// 4. The status says "removable", and the operator removes the previous secret.
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
@@ -34,27 +40,27 @@ interface Parts {
 const CLOCK_CHECK_MS = 60_000;
 const MAX_NAMED_USERS = 20;
 const RETRY_MS = 200;
-const SHARE_RETRY_MS = 1000;
+const COPY_RETRY_MS = 1000;
 
 export class Rotation {
   readonly #parts: Parts;
   #isStoring = false;
-  /** The cache of `#missingRecord`: the keys that it last saw, and its result for them. */
+  /** The cache of `#unstoredKeys`: the keys that it last saw, and its result for them. */
   #cachedForKeys: SigningKeys | undefined;
-  #cachedMissingRecord: Uint8Array | null = null;
-  readonly #share: (keys: SigningKeys) => Promise<boolean>;
+  #cachedUnstoredKeys: Uint8Array | null = null;
+  readonly #copyToShardGroups: (keys: SigningKeys) => Promise<boolean>;
   /**
-   * The node's secrets when `#share` last succeeded. They are only compared by identity with the current ones, so that
-   * the success no longer counts once the secrets have changed again.
+   * The node's secrets when `#copyToShardGroups` last succeeded. They are only compared by identity with the current
+   * ones, so that the success no longer counts once the secrets have changed again.
    */
-  #secretsWhenShared: SigningKeys["secrets"] | undefined;
+  #secretsWhenCopied: SigningKeys["secrets"] | undefined;
 
   /**
-   * `share` copies the keys to the groups in this node's shard maps, and returns whether all those groups can do
-   * without the previous secret.
+   * `copyToShardGroups` copies the keys to the groups in this node's shard maps, and returns whether all those groups
+   * can do without the previous secret.
    */
-  constructor(parts: Parts, share: (keys: SigningKeys) => Promise<boolean>) {
-    this.#share = share;
+  constructor(parts: Parts, copyToShardGroups: (keys: SigningKeys) => Promise<boolean>) {
+    this.#copyToShardGroups = copyToShardGroups;
     this.#parts = parts;
   }
 
@@ -96,14 +102,15 @@ export class Rotation {
     const { keyring, users } = this.#parts;
     if (keyring.secrets.length < 2 || users === null) return undefined;
     // If this cluster holds a shard map, the groups in that map must have got the keys too.
-    const hasNoMap = this.#knowsItsMaps && ![...this.#parts.groups.values()].some(({ holdsMap }) => holdsMap);
-    return this.#isClusterReady && (hasNoMap || this.#isShared) ? "removable" : "needed";
+    const mayHoldMap = !this.#knowsItsMaps || [...this.#parts.groups.values()].some(({ holdsMap }) => holdsMap);
+    if (!this.#isClusterReady) return "needed";
+    return mayHoldMap && !this.#areShardGroupsReady ? "needed" : "removable";
   }
 
   /** Whether this node's own cluster can do without the previous secret. */
   get #isClusterReady(): boolean {
     const { users } = this.#parts;
-    if (users === null || this.#missingRecord() === null) return true;
+    if (users === null || this.#unstoredKeys() === null) return true;
     // A verifier is the public key of a user's secret. If no user has a secret, none depends on the old keys.
     return users.isCurrent() && users.list().every(({ verifier }) => verifier === null);
   }
@@ -116,40 +123,8 @@ export class Rotation {
   }
 
   /** Whether all shard groups can do without the previous secret. */
-  get #isShared(): boolean {
-    return this.#secretsWhenShared === this.#signingKeys().secrets;
-  }
-
-  /** Returns what an operator's client needs to issue secrets, or undefined if the cluster has no secret. */
-  overview(users: readonly UserRecord[]): UsersOverview | undefined {
-    const { keyring, runtime } = this.#parts;
-    if (keyring.secret === undefined) return undefined;
-    const keys = this.#signingKeys();
-    // A user's secret is outdated if it holds an earlier key of the nodes. If its key is not on record, it counts as
-    // outdated once the cluster has any earlier key (`hasRetired`).
-    const isOutdated = ({ verifier, nodesKey }: UserRecord): boolean =>
-      verifier !== null && (nodesKey === undefined ? keys.hasRetired : !keys.isCurrent(nodesKey));
-    return {
-      nodesKey: keys.publicKey,
-      timeMs: timeOfDay(runtime),
-      toReissue: users.filter(isOutdated).map(({ name }) => name),
-      retiredKeys: keys.sealed,
-    };
-  }
-
-  /** Calls `end` when a user's overlap is over, so that its own previous secret has expired. */
-  afterOverlap(name: string, end: () => void): void {
-    const { runtime, users, shutdown: signal } = this.#parts;
-    const previous = users?.find(name)?.previous;
-    if (previous === undefined) return;
-    // The wall clock may jump, so it is read again after each sleep.
-    const wait = async (): Promise<void> => {
-      for (let leftMs; (leftMs = previous.untilMs - timeOfDay(runtime)) > 0;) {
-        await runtime.clock.sleep(Math.min(leftMs, CLOCK_CHECK_MS), signal);
-      }
-    };
-    const report = reportTo(this.#parts, "ending the overlap of two secrets has failed", signal);
-    wait().then(end).catch(report);
+  get #areShardGroupsReady(): boolean {
+    return this.#secretsWhenCopied === this.#signingKeys().secrets;
   }
 
   /** Warns of the users that recognize a node by a key which this node had before a reload, and has no longer. */
@@ -178,30 +153,28 @@ export class Rotation {
   async #advance(): Promise<boolean> {
     const { keyring, runtime, shutdown } = this.#parts;
     if (keyring.secrets.length < 2) return true;
-    const isStored = await this.#storeMissingKeys();
-    if (!this.#isShared && this.#isClusterReady && this.#knowsItsMaps) {
+    const storing = await this.#ensureKeysStored();
+    if (!this.#areShardGroupsReady && this.#isClusterReady && this.#knowsItsMaps) {
       const keys = this.#signingKeys();
-      if (await this.#share(keys).catch(ignoreExpected)) {
-        this.#secretsWhenShared = keys.secrets;
+      const isCopied = await this.#copyToShardGroups(keys).catch(ignoreExpected);
+      if (isCopied) {
+        this.#secretsWhenCopied = keys.secrets;
       } else {
-        await runtime.clock.sleep(SHARE_RETRY_MS, shutdown);
+        await runtime.clock.sleep(COPY_RETRY_MS, shutdown);
       }
     }
-    return isStored && this.#isShared;
+    return storing === "stored" && this.#areShardGroupsReady;
   }
 
-  /**
-   * Submits the keys that the system group lacks, and returns whether it lacked none. So it returns false even after a
-   * successful submit, and the next call finds out whether the keys have arrived.
-   */
-  async #storeMissingKeys(): Promise<boolean> {
+  /** Submits the keys that the system group lacks. They are "pending" until a later call finds them stored. */
+  async #ensureKeysStored(): Promise<"stored" | "pending"> {
     const { clients, groups, shutdown: signal } = this.#parts;
     const group = groups.get(USERS_GROUP);
-    const record = this.#missingRecord();
-    if (record === null || group === undefined) return true;
-    if (!group.service.isCurrent || !supports(group.service.versions.cluster, "userDetails")) return false;
+    const record = this.#unstoredKeys();
+    if (record === null || group === undefined) return "stored";
+    if (!group.service.isCurrent || !supports(group.service.versions.cluster, "userDetails")) return "pending";
     await clients.clientOf(group).submit(retireKeys(record), { signal }).catch(ignoreExpected);
-    return false;
+    return "pending";
   }
 
   #signingKeys(): SigningKeys {
@@ -209,10 +182,46 @@ export class Rotation {
   }
 
   /** Returns the sealed signing keys that the system group has yet to store, or null if it has all. */
-  #missingRecord(): Uint8Array | null {
+  #unstoredKeys(): Uint8Array | null {
     const keys = this.#signingKeys();
-    if (keys !== this.#cachedForKeys) this.#cachedMissingRecord = keys.missingRecord();
+    if (keys !== this.#cachedForKeys) this.#cachedUnstoredKeys = keys.missingRecord();
     this.#cachedForKeys = keys;
-    return this.#cachedMissingRecord;
+    return this.#cachedUnstoredKeys;
+  }
+
+  // The users' own secrets.
+
+  /** Returns what an operator's client needs to issue secrets, or undefined if the cluster has no secret. */
+  overview(users: readonly UserRecord[]): UsersOverview | undefined {
+    const { keyring, runtime } = this.#parts;
+    if (keyring.secret === undefined) return undefined;
+    const keys = this.#signingKeys();
+    // A user's secret is outdated if it holds an earlier key of the nodes. If that key is unknown, it counts as
+    // outdated once the cluster has any earlier key (`hasRetired`).
+    const isOutdated = ({ verifier, nodesKey }: UserRecord): boolean =>
+      verifier !== null && (nodesKey === undefined ? keys.hasRetired : !keys.isCurrent(nodesKey));
+    return {
+      nodesKey: keys.publicKey,
+      timeMs: timeOfDay(runtime),
+      toReissue: users.filter(isOutdated).map(({ name }) => name),
+      retiredKeys: keys.sealed,
+    };
+  }
+
+  /** Calls `end` when a user's overlap is over, so that its own previous secret has expired. */
+  afterOverlap(name: string, end: () => void): void {
+    const { runtime, users, shutdown: signal } = this.#parts;
+    const previous = users?.find(name)?.previous;
+    if (previous === undefined) return;
+    // The wall clock may jump, so it is read again after each sleep.
+    const wait = async (): Promise<void> => {
+      let leftMs = previous.untilMs - timeOfDay(runtime);
+      while (leftMs > 0) {
+        await runtime.clock.sleep(Math.min(leftMs, CLOCK_CHECK_MS), signal);
+        leftMs = previous.untilMs - timeOfDay(runtime);
+      }
+    };
+    const report = reportTo(this.#parts, "ending the overlap of two secrets has failed", signal);
+    wait().then(end).catch(report);
   }
 }

@@ -19,8 +19,6 @@ const SET_TARGET = 3;
  * change.
  */
 export type TargetCommand = readonly [kind: typeof SET_TARGET, target: Target];
-/** Commands are tuples. Each `…At` object in this file names the positions of a command's fields. */
-const TargetCommandAt = { target: 1 } as const;
 
 export const setTarget = (target: Target): TargetCommand => [SET_TARGET, target];
 
@@ -28,7 +26,6 @@ const BEGIN_GROUPS = 4;
 
 /** Records the first members of those groups that have none yet. It needs cluster version 2 or later. */
 export type BeginCommand = readonly [kind: typeof BEGIN_GROUPS, groups: readonly string[]];
-const BeginCommandAt = { groups: 1 } as const;
 
 export const beginGroups = (groups: readonly string[]): BeginCommand => [BEGIN_GROUPS, groups];
 
@@ -36,7 +33,6 @@ const SET_IDENTITY = 5;
 
 /** Sets the identity of the cluster, unless it has one. It needs cluster version 3. */
 export type IdentityCommand = readonly [kind: typeof SET_IDENTITY, clusterIdentity: string];
-const IdentityCommandAt = { clusterIdentity: 1 } as const;
 
 export const setIdentity = (clusterIdentity: string): IdentityCommand => [SET_IDENTITY, clusterIdentity];
 
@@ -44,7 +40,6 @@ const SET_MAP_ACK = 6;
 
 /** Records which members a shard map has, unless a later acknowledgement is there. It needs cluster version 3. */
 export type MapAckCommand = readonly [kind: typeof SET_MAP_ACK, ack: MapAck];
-const MapAckCommandAt = { ack: 1 } as const;
 
 export const setMapAck = (ack: MapAck): MapAckCommand => [SET_MAP_ACK, ack];
 
@@ -76,7 +71,10 @@ export class SystemState extends UserStore {
     return this.#clusterIdentity;
   }
 
-  /** Returns undefined for a group that has not begun, and for all groups until the members are about to change. */
+  /**
+   * Returns undefined for a group whose first members are not recorded. A cluster begins to record them only just
+   * before its first change of members.
+   */
   firstMembersOf(group: string): FirstMembers | undefined {
     return this.#firstMembers.get(group);
   }
@@ -92,33 +90,37 @@ export class SystemState extends UserStore {
     this.#mapAcks.clear();
   }
 
-  /**
-   * A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was
-   * not set.
-   */
+  /** Returns false if the command was refused. */
   override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand | MapAckCommand): boolean {
-    if (command[0] === SET_MAP_ACK) return this.#recordMapAck(command[MapAckCommandAt.ack]);
-    if (command[0] === SET_IDENTITY) {
-      this.#clusterIdentity ??= command[IdentityCommandAt.clusterIdentity];
-      return true;
-    }
-    if (command[0] === BEGIN_GROUPS) return this.#begin(command[BeginCommandAt.groups]);
-    if (command[0] !== SET_TARGET) return super.apply(command);
-    if (command[TargetCommandAt.target].generation !== (this.#target?.generation ?? 0) + 1) return false;
-    this.#target = command[TargetCommandAt.target];
+    if (command[0] === SET_TARGET) return this.#setTarget(command);
+    if (command[0] === BEGIN_GROUPS) return this.#begin(command);
+    if (command[0] === SET_IDENTITY) return this.#setIdentity(command);
+    if (command[0] === SET_MAP_ACK) return this.#recordMapAck(command);
+    return super.apply(command);
+  }
+
+  /** A target is set by compare-and-swap on its generation, so that concurrent commands cannot undo each other. */
+  #setTarget([, target]: TargetCommand): boolean {
+    const nextGeneration = (this.#target?.generation ?? 0) + 1;
+    if (target.generation !== nextGeneration) return false;
+    this.#target = target;
     this.onTarget();
     return true;
   }
 
-  #recordMapAck(ack: MapAck): boolean {
+  #setIdentity([, clusterIdentity]: IdentityCommand): boolean {
+    this.#clusterIdentity ??= clusterIdentity;
+    return true;
+  }
+
+  #recordMapAck([, ack]: MapAckCommand): boolean {
     const { revision = 0, generation = 0 } = this.#mapAcks.get(ack.group) ?? {};
-    // Compare the revisions, and the generations only if those are equal.
-    const isOutdated = (ack.revision - revision || ack.generation - generation) < 0;
+    const isOutdated = ack.revision === revision ? ack.generation < generation : ack.revision < revision;
     if (!isOutdated) this.#mapAcks.set(ack.group, ack);
     return !isOutdated;
   }
 
-  #begin(groups: readonly string[]): boolean {
+  #begin([, groups]: BeginCommand): boolean {
     const target = this.#target;
     const first = target && {
       generation: target.generation,
@@ -134,18 +136,23 @@ export class SystemState extends UserStore {
    * to four more.
    */
   override snapshot(): Uint8Array[] {
-    // The chunks are: users, target, first members, identity, map acknowledgements, retired keys, removed names.
-    // `restore` identifies them by position, so only empty chunks at the end can be left out. That is why they are
-    // built from the last to the first: each is omitted if it is empty and the one after it was omitted.
-    const removed = this.removed.length === 0 ? [] : [encode(this.removed)];
-    const retired = this.retiredKeys.length === 0 && removed.length === 0 ? [] : [encode(this.retiredKeys)];
-    const mapAcks = this.#mapAcks.size === 0 && retired.length === 0 ? [] : [encode([...this.#mapAcks])];
-    const identity = this.#clusterIdentity === null && mapAcks.length === 0 ? [] : [encode(this.#clusterIdentity)];
+    const { removed, retiredKeys } = this;
+    const hasMembers = this.#target !== null || this.#firstMembers.size > 0;
+    const chunks = [
+      { value: this.#target, isNeeded: hasMembers },
+      { value: [...this.#firstMembers], isNeeded: hasMembers },
+      { value: this.#clusterIdentity, isNeeded: this.#clusterIdentity !== null },
+      { value: [...this.#mapAcks], isNeeded: this.#mapAcks.size > 0 },
+      { value: retiredKeys, isNeeded: retiredKeys.length > 0 },
+      { value: removed, isNeeded: removed.length > 0 },
+    ];
 
-    if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
-    const members = [encode(this.#target), encode([...this.#firstMembers])];
-    return [...super.snapshot(), ...members, ...identity, ...mapAcks, ...retired, ...removed];
+    // `restore` identifies the chunks by position, so only those at the end can be left out.
+    const count = chunks.findLastIndex(({ isNeeded }) => isNeeded) + 1;
+    return [...super.snapshot(), ...chunks.slice(0, count).map(({ value }) => encode(value))];
   }
+
+  /** Returns the state in a form that is the same on all replicas, which compare its hash. It is never restored. */
 
   override canonicalSnapshot(): Uint8Array[] {
     const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#mapAcks], this.retiredKeys];

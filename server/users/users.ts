@@ -43,7 +43,7 @@ export type UserCommand =
     ]
   | readonly [kind: typeof OpKind.remove, name: string, isRemembered?: true]
   | readonly [kind: typeof OpKind.retireKeys, record: Uint8Array]
-  | readonly [kind: typeof OpKind.alignRemoved, remembered: readonly string[], forgotten: readonly string[]];
+  | readonly [kind: typeof OpKind.alignRemoved, toRemember: readonly string[], toForget: readonly string[]];
 /** The positions of fields in a `UserCommand`. */
 const UserCommandAt = {
   /** In `set` and `remove`. */
@@ -67,6 +67,8 @@ export interface UserTable {
  * too.
  */
 export const TABLE_QUERY = "table";
+/** The usual query for just the users. */
+export const LIST_QUERY = null;
 
 export function setUser({ name, role, read, write, verifier, nodesKey, previous }: UserRecord): UserCommand {
   const command = [OpKind.set, name, role, read, write, verifier] as const;
@@ -83,9 +85,9 @@ export const retireKeys = (record: Uint8Array): UserCommand => [OpKind.retireKey
 export function alignRemoved(own: readonly string[], theirs: readonly string[]): UserCommand | null {
   const without = (names: readonly string[], others: ReadonlySet<string>): string[] =>
     names.filter((name) => !others.has(name));
-  const remembered = without(own, new Set(theirs));
-  const forgotten = without(theirs, new Set(own));
-  return remembered.length + forgotten.length === 0 ? null : [OpKind.alignRemoved, remembered, forgotten];
+  const toRemember = without(own, new Set(theirs));
+  const toForget = without(theirs, new Set(own));
+  return toRemember.length + toForget.length === 0 ? null : [OpKind.alignRemoved, toRemember, toForget];
 }
 
 /** Returns the form of a removal that leaves the user's name behind (a tombstone), or null for other commands. */
@@ -98,24 +100,28 @@ export function rememberedRemoval(command: UserCommand): UserCommand | null {
  * tombstone. All other commands need `SINCE.userDetails`.
  */
 export function versionOf(command: UserCommand): number {
-  // A `set` has details if it is long enough to reach their position.
-  if (command[0] === OpKind.set) return command.length > UserCommandAt.details ? SINCE.userDetails : 1;
+  if (command[0] === OpKind.set) {
+    const hasDetails = command.length > UserCommandAt.details;
+    return hasDetails ? SINCE.userDetails : 1;
+  }
   const isPlainRemoval = command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined;
   return isPlainRemoval ? 1 : SINCE.userDetails;
 }
 
 /** Returns a command for a cluster below version 3 with the same effect on logins, or null if there is none. */
 export function withoutDetails(command: UserCommand): UserCommand | null {
-  if (command[0] !== OpKind.set) return command[0] === OpKind.remove ? command : null;
+  if (command[0] === OpKind.remove) return command;
+  if (command[0] !== OpKind.set) return null;
+
   const [kind, name, role, read, write, verifier, details] = command;
-  return details?.previous === undefined ? [kind, name, role, read, write, verifier] : null;
+  const hasOverlap = details?.previous !== undefined;
+  return hasOverlap ? null : [kind, name, role, read, write, verifier];
 }
 
 /** Whether two records give the same rights to the same secret. */
 export function isSameUser(user: UserRecord, other: UserRecord | undefined): boolean {
-  // A user's `set` command, cut off before the details, has exactly the fields to compare: name, role, prefixes,
-  // verifier.
-  const encodeUser = (each: UserRecord): Uint8Array => encode(setUser(each).slice(0, UserCommandAt.details));
+  const encodeUser = ({ name, role, read, write, verifier }: UserRecord): Uint8Array =>
+    encode([name, role, read, write, verifier]);
   return other !== undefined && Buffer.compare(encodeUser(user), encodeUser(other)) === 0;
 }
 
@@ -144,16 +150,14 @@ const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier:
  * would otherwise pass for those of the default user.
  */
 export class UserStore implements StateMachine<UserCommand, boolean, typeof TABLE_QUERY | null>, Users {
-  /**
-   * Whether `isCurrent` has held at any time since the node started. native-port.ts sets it, and needs it for logins.
-   */
-  wasCurrent = false;
   readonly #onChange: (name: string) => void;
   /**
    * Whether this replica has applied every change that it knows of. After a restart it has not, until the log is
    * replayed.
    */
   readonly isCurrent: () => boolean;
+  /** Whether `isCurrent` has held at any time since the node started. native-port.ts sets it, for logins. */
+  wasCurrent = false;
   /** The sealed signing keys of the nodes' earlier secrets. A change replaces the array. */
   retiredKeys: readonly Uint8Array[] = [];
   #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);
@@ -195,9 +199,12 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
   apply(command: UserCommand): boolean {
     if (command[0] === OpKind.retireKeys) return this.#retire(command[UserCommandAt.record]);
     if (command[0] === OpKind.alignRemoved) {
-      const [, remembered, forgotten] = command;
-      for (const name of forgotten) this.#removed.delete(name);
-      for (const name of remembered) if (this.#remember(name)) this.#onChange(name);
+      const [, toRemember, toForget] = command;
+      for (const name of toForget) this.#removed.delete(name);
+      for (const name of toRemember) {
+        const isNew = this.#remember(name);
+        if (isNew) this.#onChange(name);
+      }
       return true;
     }
 
@@ -212,8 +219,9 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
       const [, , role, read, write, verifier, details] = command;
       // A client of release 0.2.0 sends no details when it changes a user's prefixes. So a command without details
       // keeps the user's present ones, unless it changes the secret.
-      const keptDetails: SecretDetails | undefined = isSameVerifier(before?.verifier, verifier) ? before : undefined;
-      const { nodesKey, previous } = details ?? keptDetails ?? {};
+      const keepsSecret = before !== undefined && isSameVerifier(before.verifier, verifier);
+      const keptDetails = keepsSecret ? { nodesKey: before.nodesKey, previous: before.previous } : {};
+      const { nodesKey, previous } = details ?? keptDetails;
 
       this.#removed.delete(name);
       this.#users.set(name, {
@@ -290,12 +298,14 @@ function isSameVerifier(one: Uint8Array | null | undefined, other: Uint8Array | 
 
 /** Describes a change to `users` for the audit log. */
 export function describeChange(command: UserCommand, users: Pick<UserStore, "find">): string {
-  // The variables are named after the fields of `set`. In `alignRemoved`, `name` holds the list of names to remember,
-  // and `role` the list of names to forget.
-  const [kind, name, role, read, write, verifier, details] = command;
-  if (kind === OpKind.retireKeys) return "store the signing keys of an earlier secret";
-  if (kind === OpKind.alignRemoved) return `remember ${name.length} removed users, and forget ${role.length}`;
-  if (kind === OpKind.remove) return `remove user "${name}"`;
+  if (command[0] === OpKind.retireKeys) return "store the signing keys of an earlier secret";
+  if (command[0] === OpKind.remove) return `remove user "${command[UserCommandAt.name]}"`;
+  if (command[0] === OpKind.alignRemoved) {
+    const [, toRemember, toForget] = command;
+    return `remember ${toRemember.length} removed users, and forget ${toForget.length}`;
+  }
+
+  const [, name, role, read, write, verifier, details] = command;
   const rights = `make "${name}" a user: ${role}, reads ${visibleJson(read)}, writes ${visibleJson(write)}`;
   return [rights, ...describeSecret(users.find(name), verifier, details)].join("; ");
 }
@@ -330,21 +340,21 @@ export function describeFailure([kind, given]: UserCommand): string {
 export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
 
-  // What the first two fields hold depends on the kind; see `UserCommand`.
-  const [kind, first, second, read, write, verifier, details] = command as unknown[];
-  if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(first);
-  if (kind === OpKind.alignRemoved) return command.length === 3 && [first, second].every(areNames);
-
-  // In `remove` and `set`, the first field is the user's name.
-  if (typeof first !== "string" || !USER_NAME.test(first)) return false;
+  const [kind, ...fields] = command as unknown[];
+  if (kind === OpKind.retireKeys) return fields.length === 1 && isSealedRecord(fields[0]);
+  if (kind === OpKind.alignRemoved) return fields.length === 2 && fields.every(areNames);
   // A client never sends `isRemembered`. The node adds it after this check (`rememberedRemoval`).
-  if (kind === OpKind.remove) return command.length === 2;
+  if (kind === OpKind.remove) return fields.length === 1 && isUserName(fields[0]);
+  if (kind !== OpKind.set) return false;
 
-  const isRole = second === "operator" || second === "client";
-  const isComplete = command.length === 6 || (command.length === 7 && areDetails(details));
+  const [name, role, read, write, verifier, details] = fields;
+  const isComplete = fields.length === 5 || (fields.length === 6 && areDetails(details));
+  const isRole = role === "operator" || role === "client";
   const isVerifier = verifier === null || isPublicKey(verifier);
-  return kind === OpKind.set && isComplete && isRole && [read, write].every(arePrefixes) && isVerifier;
+  return isComplete && isUserName(name) && isRole && [read, write].every(arePrefixes) && isVerifier;
 }
+
+const isUserName = (name: unknown): boolean => typeof name === "string" && USER_NAME.test(name);
 
 const isPublicKey = (key: unknown): boolean => isBytes(key) && key.length === VERIFIER_BYTES;
 const isSealedRecord = (record: unknown): boolean => isBytes(record) && record.length <= MAX_RETIRED_KEY_BYTES;
@@ -357,7 +367,7 @@ function areDetails(details: unknown): boolean {
 
 function areNames(list: unknown): boolean {
   if (!Array.isArray(list) || list.length > MAX_REMOVED) return false;
-  return list.every((name) => typeof name === "string" && USER_NAME.test(name));
+  return list.every(isUserName);
 }
 
 function arePrefixes(list: unknown): boolean {
