@@ -43,7 +43,7 @@ export type UserCommand =
     ]
   | readonly [kind: typeof OpKind.remove, name: string, isRemembered?: true]
   | readonly [kind: typeof OpKind.retireKeys, record: Uint8Array]
-  | readonly [kind: typeof OpKind.alignRemoved, toRemember: readonly string[], toForget: readonly string[]];
+  | readonly [kind: typeof OpKind.alignRemoved, remembered: readonly string[], forgotten: readonly string[]];
 /** The positions of fields in a `UserCommand`. */
 const UserCommandAt = {
   /** In `set` and `remove`. */
