@@ -91,21 +91,19 @@ export async function listen(given: ListenOptions): Promise<TransportServer> {
   const originalConnections = listening.connections.bind(listening);
   const connections = (): ConnectionInfo[] =>
     originalConnections().map((info) => ({ ...info, nodeId: info.role === "peer" ? info.name : "" }));
-  return Object.assign<Omit<TransportServer, "connections">, Pick<TransportServer, "connections">>(listening, {
-    connections,
-  });
+  return Object.assign(listening, { connections });
 }
 
 /** Returns the services for peers and for clients, which pass each call to the group that its prefix names. */
 function routerOf(groups: NonNullable<ListenOptions["groups"]>): transport.ListenOptions["server"] {
-  const offerings = new Map<string, Offering>();
+  const serversByGroup = new Map<string, Offering>();
   for (const [name, group] of Object.entries(groups)) {
     transport.checkName("a group's name", name);
     // A group is either a pair of servers, or one `Server` for both roles. Only a `Server` has the method `accept`.
-    offerings.set(name, { servers: "accept" in group ? { peer: group, client: group } : group });
+    serversByGroup.set(name, { servers: "accept" in group ? { peer: group, client: group } : group });
   }
-  if (offerings.size === 0) throw new InvalidArgumentError("groups must name at least one labrpc Server");
-  return { peer: groupServices(offerings, "peer"), client: groupServices(offerings, "client") };
+  if (serversByGroup.size === 0) throw new InvalidArgumentError("groups must name at least one labrpc Server");
+  return { peer: groupServices(serversByGroup, "peer"), client: groupServices(serversByGroup, "client") };
 }
 
 /** An RPC endpoint that shares reference-counted connections with others, and may direct its calls to one group. */

@@ -31,8 +31,8 @@ export interface EtcdContents {
   /** The revision of etcd's last compaction, or 0. */
   readonly compactedRevision: number;
   /**
-   * Set if the history is kept: its size, and its first revision. Older changes are compacted, or exceed the node's
-   * memory.
+   * Set if the history is kept: its size, and its first revision. Older changes are missing because etcd has compacted
+   * them, or because they do not fit into the node's memory.
    */
   readonly history?: { readonly bytes: number; readonly firstRevision: number };
   readonly isAuthEnabled: boolean;
@@ -46,7 +46,10 @@ export interface EtcdContents {
    */
   readonly needs: { readonly memoryBytes: number; readonly heapBytes: number };
   readonly largestValueBytes: number;
-  /** The keys above 8 KiB, which etcd's port can read and delete, but not put. */
+  /**
+   * The keys above 8 KiB, each with its first characters and its length. Through kvraft's etcd API, a client can read
+   * and delete such a key, but not put it.
+   */
   readonly longKeys: readonly { readonly start: string; readonly bytes: number }[];
   /** The number of keys whose lease is not in the file. They get none. */
   readonly keysWithLostLease: number;

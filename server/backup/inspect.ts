@@ -42,8 +42,8 @@ export interface InspectedGroup {
     readonly jobs: readonly { readonly name: string; readonly lastRunMs: number }[];
   } | null;
   /**
-   * Set if the group is part of a sharded store. `name` is its name there, or null if it only holds the map. If the
-   * backup does not cover that store, `isCovered` is false, and `store` counts none of the shards.
+   * Set if the group is part of a sharded store. `name` is its name there, or null if it only holds the map.
+   * `isCovered` is false if the backup does not cover that sharded store. The counts above then leave out the shards.
    */
   readonly sharding?: {
     readonly name: string | null;

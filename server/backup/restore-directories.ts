@@ -54,7 +54,7 @@ export interface WriteContext {
 /** Where each written log ends, by its node's directory and its group. */
 type LogEnds = Map<string, Record<string, ClosedEnd>>;
 
-const IDENTITY = "node.json";
+const NODE_FILE = "node.json";
 export const RETRY_ADVICE = "then run the restore again";
 
 export const nodeDirectory = (dataDir: string, id: number): string => joinPath(dataDir, `node-${id}`);
@@ -84,13 +84,13 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
     const inner = await list(joinPath(directory, name)).catch(() => null);
     files.push(...(inner?.map((file) => `${name}/${file}`) ?? [name]));
   }
-  return files.sort((a, b) => Number(a === IDENTITY) - Number(b === IDENTITY));
+  return files.sort((a, b) => Number(a === NODE_FILE) - Number(b === NODE_FILE));
 }
 
 /** Returns what a directory's node.json says, or nothing if it is missing or damaged. */
-async function identityIn(directory: string, disk: Disk): Promise<{ format?: unknown; instanceId?: unknown }> {
+async function readNodeFile(directory: string, disk: Disk): Promise<{ format?: unknown; instanceId?: unknown }> {
   try {
-    return JSON.parse(Buffer.from(await disk.read(joinPath(directory, IDENTITY))).toString()) ?? {};
+    return JSON.parse(Buffer.from(await disk.read(joinPath(directory, NODE_FILE))).toString()) ?? {};
   } catch {
     return {};
   }
@@ -104,8 +104,8 @@ export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" |
   const idsOfOccupied = new Map<string, unknown>();
   for (const directory of clusters.flatMap(directoriesOf)) {
     const files = await filesIn(directory, disk);
-    if (files.every((file) => file === `${IDENTITY}.tmp`)) continue;
-    const { format, instanceId } = await identityIn(directory, disk);
+    if (files.every((file) => file === `${NODE_FILE}.tmp`)) continue;
+    const { format, instanceId } = await readNodeFile(directory, disk);
     if (format === UNFINISHED) {
       unfinishedIds.add(instanceId);
     } else {
@@ -167,10 +167,10 @@ async function fill(
   for (const cluster of clusters) {
     const marker = Buffer.from(`${JSON.stringify({ format: UNFINISHED, instanceId: cluster.instanceId })}\n`);
     for (const directory of directoriesOf(cluster).map((path) => new Directory(path, disk))) {
-      await (await directory.create(IDENTITY, [marker])).close();
+      await (await directory.create(NODE_FILE, [marker])).close();
     }
   }
-  for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+  for (const directory of directories) await removeFiles(directory, (file) => file !== NODE_FILE);
 
   // 2. Write the logs of all groups.
   const ends: LogEnds = new Map();
@@ -191,7 +191,7 @@ async function fill(
 
 /** Removes the logs before any node.json: a node whose node.json names a missing log does not start. */
 async function undo(directories: readonly Directory[]): Promise<void> {
-  for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+  for (const directory of directories) await removeFiles(directory, (file) => file !== NODE_FILE);
   for (const directory of directories) await removeFiles(directory, () => true);
 }
 
@@ -226,9 +226,11 @@ async function writeGroup(
   const { engine, ids, disk, runtime, checkCancelled } = target;
   const { index, entries } = group;
 
-  // A storage waits for free space, but a restore should fail instead.
+  // If the disk is full, a storage waits for free space and only reports its health. A restore should fail instead, so
+  // such a report rejects `failed`, which each write races against.
   let fail!: (error: Error) => void;
   const failed = new Promise<never>((_, reject) => (fail = reject));
+  // The report may come while no write waits, and must not be an unhandled rejection then.
   failed.catch(() => {});
   const storage = await openStorage({
     dir,

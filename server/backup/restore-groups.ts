@@ -2,7 +2,7 @@
 // snapshotted anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 //
 // A restore also accepts a snapshot file of etcd, which has no such groups. `newSystem` and `newStore` then create
-// them. That cluster begins at cluster version 3, with a new identity.
+// them.
 //
 // A replay runs a state machine inside `Sessions`, the layer that deduplicates the clients' requests. This file also
 // finds the periodic jobs in a replayed store, for the reports of a restore and an inspection.
@@ -97,7 +97,8 @@ function compacted(
   sessions: { snapshot(): Iterable<Uint8Array> },
   state: () => Iterable<Uint8Array>,
 ): FirstState {
-  // A snapshot has a header, the client sessions, and the state machine's chunks. This header lists no sessions.
+  // A snapshot has a header, the client sessions, and the state machine's chunks. `splitSessions` returns a copy of the
+  // header that counts no sessions, so the state machine's chunks can follow it directly.
   const { header } = unlessMalformed(name, () => splitSessions(sessions.snapshot()));
   function* chunks(): Generator<Uint8Array> {
     yield header;
@@ -131,9 +132,9 @@ export interface LoadedStore {
   readonly store: GroupStore;
   readonly clusterVersion: number;
   /**
-   * Releases 0.3.0 to 0.5.0 could store NUL bytes in place of the end of a long text. This is the first key for which a
-   * logged condition compares the intact text with such a damaged copy. That condition fails in the replay, so writes
-   * may have been lost.
+   * Set if the replay may have lost writes, to the first key that shows it. The cause is a bug of releases 0.3.0 to
+   * 0.5.0, which could replace the end of a long text with NUL bytes. If a conditional write in the log compares such a
+   * damaged copy with the intact text, it fails in the replay.
    */
   readonly damagedKey: string | undefined;
   /** Returns the group's first state, in which `state` is the snapshot of the store. */
@@ -201,7 +202,10 @@ export async function replaySystem(group: BackupGroup): Promise<{ state: FirstSt
   return { state: compacted(positionOf(group), sessions, () => system.snapshot()), users };
 }
 
-/** Returns a group whose log only puts cluster version 3 into force, as the first leader of a new cluster does. */
+/**
+ * Returns a group whose log has one entry, which sets its versions, as the first leader of a new cluster does. The
+ * cluster version, which gates the features that a group may use, is the first one with cluster identities.
+ */
 function newGroup(name: string, kind: GroupKind): BackupGroup {
   // A `rules` entry sets the versions in force: here the cluster version that has introduced cluster identities, which
   // is 3, and the first version of the state machine.

@@ -61,9 +61,10 @@ export interface RestoreOptions extends CallOptions {
   /** Default: the `clusterId` of the cluster that the backup was taken from. */
   readonly clusterId?: string | undefined;
   /**
-   * A revision, version or fencing token that the new cluster must begin above. It is needed only in three cases:
-   * this machine's clock is behind, an earlier restore was given `above`, or an earlier restore used a backup from
-   * below cluster version 3.
+   * A revision, version or fencing token that the new cluster must begin above. The first revision follows this
+   * machine's clock, so this is needed only if the old cluster's revisions may be ahead of that: the clock is behind,
+   * an earlier restore was given `above`, or an earlier restore used a backup from below cluster version 3, which gets
+   * larger revisions.
    */
   readonly above?: number | undefined;
   /**
@@ -143,7 +144,8 @@ export interface RestoreReport extends RestoredCluster {
   /** Whether the jobs begin anew. Otherwise they run again for periods after `lastRunMs`. */
   readonly areMissedJobsSkipped: boolean;
   /**
-   * The users, including those that were removed after the backup. Their secrets work only with the old nodes' secret.
+   * The users, including those that were removed after the backup. A user's secret derives from the secret of the
+   * nodes, so it works only if the new nodes are given the same secret as the old ones.
    */
   readonly users: readonly string[];
 }
@@ -179,8 +181,8 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
 
-  const chosen = configured(() => resolveOptions(options));
-  const directory = nodeDirectory(chosen.dataDir, idsOf(chosen.nodes)[0] as number);
+  const resolved = configured(() => resolveOptions(options));
+  const directory = nodeDirectory(resolved.dataDir, idsOf(resolved.nodes)[0] as number);
   const { runtime = realRuntime(), disk = realDiskFor(directory), signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
   const deadline = clock.now() + timeoutMs;
@@ -193,7 +195,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   const signalError = signal && refusal("restore", { signal });
   if (signalError instanceof InvalidArgumentError) throw signalError;
   checkCancelled();
-  await checkEmpty([{ dataDir: chosen.dataDir, ids: idsOf(chosen.nodes) }], disk);
+  await checkEmpty([{ dataDir: resolved.dataDir, ids: idsOf(resolved.nodes) }], disk);
 
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
   const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
@@ -201,7 +203,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     // First open the input. A backup of kvraft is checked and replayed, and yields a `Replayed`. A file of etcd
     // yields its source and `located`, which is the file's path or its copy in the spool.
     const reading = openSource(backup).then(async (source) => {
-      const optionError = unsuitableOptionError(chosen, source.isEtcd);
+      const optionError = unsuitableOptionError(resolved, source.isEtcd);
       // Close the source, and then throw the error.
       if (optionError !== null) await source.close().then(() => Promise.reject(optionError));
       return source.isEtcd ? { source, located: await locate(source, spool) } : Replayed.of(source.chunks, { spool });
@@ -214,9 +216,9 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
 
     // Then write the directories.
     const context = { runtime, disk, checkCancelled };
-    if (input instanceof Replayed) return await writeReplayed(input, chosen, context);
-    const etcdOptions = { ...context, keepsHistory: chosen.keepRevisions, maxMemoryBytes: chosen.maxMemoryBytes };
-    return await withEtcdFile(input.source, input.located, etcdOptions, (file) => writeEtcd(file, chosen, context));
+    if (input instanceof Replayed) return await writeReplayed(input, resolved, context);
+    const etcdOptions = { ...context, keepsHistory: resolved.keepRevisions, maxMemoryBytes: resolved.maxMemoryBytes };
+    return await withEtcdFile(input.source, input.located, etcdOptions, (file) => writeEtcd(file, resolved, context));
   } finally {
     await spool.close();
   }
@@ -236,22 +238,22 @@ function unsuitableOptionError({ keepRevisions, shardGroups }: ResolvedOptions, 
  * Writes a cluster with the keys of a file of etcd. The cluster gets a new identity, so no running client of another
  * kvraft cluster takes it for its successor.
  */
-async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
-  const { dataDir, nodes, above = 0, etcdGroup: group, keepRevisions, skipMissedJobs, trial } = chosen;
+async function writeEtcd(file: EtcdFile, resolved: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
+  const { dataDir, nodes, above = 0, etcdGroup: group, keepRevisions, skipMissedJobs, trial } = resolved;
   const { database, contents, jobs } = file;
   const { runtime } = context;
   const header = etcdHeader(contents, group);
   const nowMs = timeOfDay(runtime);
-  // The last argument is the backup's cluster version. A file of etcd has none, so it counts as the first version whose
-  // floor may have as few as 14 digits.
+  // The last argument is the backup's cluster version, which a file of etcd lacks. This one gives the smaller of the
+  // two scales in floor.ts, because some clients of etcd cannot handle larger revisions.
   const floor = floorAt(nowMs, Math.max(above, database.highestNumber), SINCE.scaledRestoreFloor);
   const rebase = keepRevisions ? null : { floor, dropped: progressKeysOf(skipMissedJobs ? jobs : []) };
   const revision = rebase?.floor ?? database.revision;
 
   const ids = idsOf(nodes);
   const cluster = {
-    clusterId: chosen.clusterId ?? header.clusterId,
-    engine: chosen.engine ?? DEFAULT_ENGINE,
+    clusterId: resolved.clusterId ?? header.clusterId,
+    engine: resolved.engine ?? DEFAULT_ENGINE,
     clusterIdentity: newClusterIdentity(runtime),
     instanceId: newInstanceId(revision, trial ? "trial" : "successor", runtime),
   };
@@ -285,15 +287,15 @@ async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: Write
 /** Writes the clusters of a backup of kvraft. Only the backup of a sharded store has more than one. */
 async function writeReplayed(
   replayed: Replayed,
-  chosen: ResolvedOptions,
+  resolved: ResolvedOptions,
   context: WriteContext,
 ): Promise<RestoreReport> {
-  const { above, skipMissedJobs, trial } = chosen;
+  const { above, skipMissedJobs, trial } = resolved;
   const { runtime, checkCancelled } = context;
   const { header } = replayed.clusters[0];
   const { problem, sharded } = replayed;
   if (problem !== null) throw new BackupFileError("BACKUP_INCOMPLETE", problem);
-  const placed = placeClusters(replayed, chosen);
+  const placed = placeClusters(replayed, resolved);
 
   const stores = replayed.clusters.flatMap((cluster) => cluster.stores);
   const nowMs = timeOfDay(runtime);
@@ -315,7 +317,7 @@ async function writeReplayed(
 
   const clusters: NewCluster[] = [];
   for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
-    const engine = chosen.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
+    const engine = resolved.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
     const groups = groupLoaders(replayed, cluster, restoredStore);
     // If the backup has no identity, clients can recognize the restored cluster only by its name, the `clusterId`.
     const kind = cluster.header.clusterIdentity === undefined ? "named" : "successor";

@@ -47,8 +47,9 @@ const OPERATION = "take a backup";
 /** The members of a `Group` that a backup uses. */
 export interface SendingGroup {
   readonly leader: number | null;
-  /** `cause` is set while the node's files are gone. */
+  /** While the node's files are gone, the group is suspended, and `cause` is the error that says so. */
   readonly suspension?: { readonly cause: Error | null };
+  /** The key/value server, if the group has one. A backup looks into it only if it is a `NodeShardServer`. */
   readonly kv?: object | null;
   readonly raft: { getState(): { readonly term: number } };
   readonly service: ReadableState & {
@@ -64,8 +65,8 @@ export interface SenderOptions {
   readonly clusterIdentity: () => string | null;
   readonly groups: ReadonlyMap<string, SendingGroup>;
   /**
-   * Like `groups`, but includes the system group even if the cluster has no users. A backup omits the group then, but a
-   * peer copies it if the peer's replica has diverged.
+   * The groups that may be captured. `groups` lists those of a backup, and lacks the system group while the cluster has
+   * no users. But a peer that rebuilds its replica of the system group must still be able to copy it.
    */
   readonly allGroups?: ReadonlyMap<string, SendingGroup>;
   readonly access: Pick<Access, "checkOperator" | "operate" | "users">;

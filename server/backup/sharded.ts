@@ -19,10 +19,10 @@ export interface Closable {
   close(): Promise<void>;
 }
 
-/** The time for reading the map again, only to explain a failure. */
-const EXPLAIN_MS = 1000;
+/** After the pause has timed out, the map is read once more to find out why. This limits that read. */
+const MAP_READ_TIMEOUT_MS = 1000;
 
-/** Returns an error of a member's cluster that names the group. */
+/** Adds the group's name and address to an error that has occurred while its cluster was copied. */
 export function inGroup(group: ShardGroup, error: unknown): unknown {
   if (!(error instanceof KvraftError)) return error;
   return new BackupError(error.code, `${placeOf(group)} cannot be backed up: ${error.message}`, { cause: error });
@@ -148,7 +148,7 @@ export class PausedStore {
    * `inMemory`, the map in the memory of a node whose files are gone, if that shows no move in progress.
    */
   async #withoutPause(inMemory: ShardMapState | null): Promise<ShardMapState> {
-    const state = await this.#controller.state({ timeoutMs: EXPLAIN_MS }).catch(() => null);
+    const state = await this.#controller.state({ timeoutMs: MAP_READ_TIMEOUT_MS }).catch(() => null);
     if (state === null && inMemory?.placements.every(({ to }) => to === null)) return inMemory;
     throw this.#whyNotPaused(state);
   }

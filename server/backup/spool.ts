@@ -4,6 +4,8 @@
 //
 // Small groups stay in memory. The others go to a temporary file, each as a backup of its own, so that checksums cover
 // them there too. The file is unlinked as soon as it is open, so even a killed process leaves nothing behind.
+//
+// A snapshot of etcd must be read by position, so a stream of one is spooled too, as plain bytes (`addBytes`).
 
 import { dirname } from "node:path";
 

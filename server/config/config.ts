@@ -1,5 +1,7 @@
 // Turns the settings that a user has given (settings.ts) into the configuration that a node or client runs with. It
 // fills in defaults, reads the files with secrets and certificates, and checks the rules that involve several settings.
+//
+// Validators throw InvalidArgumentError. Each entry point runs inside `configured`, which turns that into ConfigError.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
@@ -27,8 +29,8 @@ export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId"
   readonly exposed: readonly string[];
 }
 
-/** The names of the settings that have the same type in `ResolvedNode` as in the table of settings. */
-type Simple = Exclude<
+/** The settings that keep their type in `ResolvedNode`. It declares the others itself, inherits them, or drops them. */
+type UnchangedSetting = Exclude<
   keyof GivenNode,
   | keyof GivenCluster
   | "previousSecretFile"
@@ -41,13 +43,15 @@ type Simple = Exclude<
   | keyof EtcdSettings
 >;
 
-export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>>, DeprecatedNodeSettings {
+export interface ResolvedNode
+  extends ResolvedCluster, Readonly<Pick<GivenNode, UnchangedSetting>>, DeprecatedNodeSettings {
   readonly myid: number;
   /** The address at which peers and clients reach this node. */
   readonly address: NodeAddress;
   readonly bind: { readonly host: string; readonly port: number };
   readonly heartbeatInterval: number;
   readonly maxHistoryBytes: number;
+  /** The HTTP server, if any. If `isStatusLocal` is set, other machines get only its probes and metrics. */
   readonly http: { readonly host: string; readonly port: number; readonly isStatusLocal?: boolean } | undefined;
   readonly etcd: ResolvedEtcd | undefined;
   readonly etcdTls: ResolvedEtcdTls | undefined;
@@ -79,14 +83,14 @@ export function resolveKeys(values: object): Keys & Pick<ResolvedNode, "tls" | "
     const nodeTls = given.tls && loadTls("tls", given.tls);
     return {
       secret: current,
-      previousSecret: previousOf(given, current),
+      previousSecret: previousSecretOf(given, current),
       tls: nodeTls,
       etcdTls: given.etcdTls && etcdTlsOf(given.etcdTls, nodeTls),
     };
   });
 }
 
-function previousOf(
+function previousSecretOf(
   { previousSecret, previousSecretFile }: Pick<GivenNode, "previousSecret" | "previousSecretFile">,
   secret: ResolvedCluster["secret"],
 ): ResolvedCluster["secret"] {
@@ -157,7 +161,7 @@ export function resolveNode(values: object): ResolvedNode {
     return {
       ...config,
       ...cluster,
-      previousSecret: previousOf(config, cluster.secret),
+      previousSecret: previousSecretOf(config, cluster.secret),
       etcdTls,
       exposed: [
         ...cluster.exposed,
@@ -233,7 +237,8 @@ function secretOf(
 /**
  * Returns the text of a secret file, which may be in UTF-8 or UTF-16. A user's secret is decoded in the file's
  * encoding. A shared secret is read as UTF-8 even if the file is in UTF-16, because nodes of older releases read it
- * that way and must get the same secret. Newer nodes accept both readings.
+ * that way and must get the same secret. A newer node that is given the intended text accepts this misreading of it
+ * too.
  */
 function decodeSecret(bytes: Buffer): string {
   const text = decodeText(bytes).trim();

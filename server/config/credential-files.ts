@@ -48,7 +48,8 @@ export class FileWatch {
   readonly #paths: readonly string[];
   readonly #renew: () => void;
   readonly #logger: Logger;
-  /** The stamps of the files at the last check, the last renewal and the last warning. */
+  // A stamp is a string that changes whenever one of the files does. These are the stamps at the last check, the last
+  // renewal and the last warning.
   #seen = "";
   #renewed = "";
   #reported = "";
@@ -59,7 +60,10 @@ export class FileWatch {
     this.#logger = logger;
   }
 
-  /** Renews if the files are as they were at the previous check. So a tool can write one file after the other. */
+  /**
+   * Renews only once the files have stayed the same between two checks. A tool writes a certificate and its key one
+   * after the other, and a renewal in between would see a mismatched pair.
+   */
   checkSettled(): void {
     const before = this.#seen;
     this.#readStamps();
@@ -112,15 +116,15 @@ export function clientKeyring(keys: Keys, settings: CredentialSettings, clock: C
     checkRenewal("tls", keyring.tls, next);
     keyring.renew({ tls: next });
   };
-  const secret = new FileWatch(secretFile === undefined ? [] : [secretFile], renewSecret, logger);
-  const certificates = new FileWatch(filesOf(tls), renewTls, logger);
+  const secretWatch = new FileWatch(secretFile === undefined ? [] : [secretFile], renewSecret, logger);
+  const tlsWatch = new FileWatch(filesOf(tls), renewTls, logger);
   keyring.follow({
     clock,
     beforeDial: () => {
-      secret.checkNow();
-      certificates.checkNow();
+      secretWatch.checkNow();
+      tlsWatch.checkNow();
     },
-    poll: filesOf(tls).length === 0 ? undefined : () => certificates.checkSettled(),
+    poll: filesOf(tls).length === 0 ? undefined : () => tlsWatch.checkSettled(),
   });
   return keyring;
 }

@@ -32,7 +32,10 @@ export interface ResolvedEtcd extends Address {
   readonly version?: string | undefined;
   /** The age at which the node compacts revisions, if it does. */
   readonly retentionMs: number | undefined;
-  /** Whether the history lasts until it is compacted, because `maxHistoryBytes` is not set. */
+  /**
+   * Whether the history lasts until it is compacted, as in etcd. If `maxHistoryBytes` is set, the node instead drops
+   * the oldest changes at that size.
+   */
   readonly keepsHistory: boolean;
 }
 
@@ -62,7 +65,7 @@ export const clientUrl: Check<string> = (value, field) => {
 /** The version that the port reports by default. docs/reference/etcd.md says what clients decide by it. */
 export const ETCD_VERSION = "3.6.9";
 
-/** Patroni parses each part of a version as an integer, so there must be no prefix or suffix. */
+/** Some clients of etcd, such as Patroni, parse each part as an integer, so a version has no prefix or suffix. */
 export const etcdVersion: Check<string> = (value, field) => {
   if (typeof value === "string" && /^3(\.(0|[1-9]\d{0,3})){2}$/.test(value)) return value;
   throw mustBe(field, "a version of etcd 3 with three numbers, such as 3.5.30", value);

@@ -167,6 +167,9 @@ export function checkGroupName(group: string, field: string, others: readonly st
 
 // ---- the tables -----------------------------------------------------------------------------------------------------
 
+// Each row is `setting(validator, default, placeholder in --help, help text, deprecated name)`. An empty placeholder
+// makes a flag without a value. `hidden` keeps a validator from quoting the value in its errors.
+
 /** The settings that both nodes and clients need in order to talk to a cluster. */
 export const clusterSettings = {
   /**
@@ -269,8 +272,8 @@ export const nodeSettings = {
     "learningInterval",
   ),
   /**
-   * The leader needs replies from only a majority. So it batches its messages to the remaining followers, if they are
-   * nearby, and sends them at this interval. This applies to reads, and with Raft also to writes. If a node of that
+   * The interval at which the leader sends batched messages to the followers that it does not need for a majority.
+   * It batches only for nearby followers. This applies to reads, and with Raft also to writes. If a node of the
    * majority stalls, calls wait up to this long.
    * Capped at `heartbeatInterval`; 0 turns it off. Deprecated name: `followerRest` (`--follower-rest`,
    * `KVRAFT_FOLLOWER_REST`).
@@ -337,8 +340,8 @@ export const nodeSettings = {
    */
   maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "maximum watches and lock waiters per group"),
   /**
-   * The maximum number of client connections, on all ports together. Peers and operators have room on top of it. The
-   * process's limit on open files lowers it if necessary. Default: what the memory holds.
+   * The maximum number of client connections, on all ports together. Peers and operators can still connect at the
+   * limit. The process's limit on open files lowers it if necessary. Default: what the memory holds.
    */
   maxConnections: setting(integer(1, MAX_CONNECTIONS), undefined, "<count>", "maximum client connections on all ports"),
   /** Whether the TTLs of keys stand still while the cluster is down or has no leader. The leader's setting applies. */
@@ -350,13 +353,14 @@ export const nodeSettings = {
   maxValueBytes: setting(payloadBytes, 8 * MIB, "<bytes>", "maximum size of a value"),
   /**
    * The memory that the node may use, from which the default of `maxStateBytes` follows. Set it if the node shares its
-   * machine. Default: the container's limit or the machine's memory, and a quarter of that with `openStore`.
+   * machine. A store that `openStore` embeds in a program assumes that it does. Default: the container's limit or the
+   * machine's memory, and a quarter of that with `openStore`.
    */
   maxMemoryBytes: setting(stateBytes, undefined, "<bytes>", "memory for this node (default: the machine's)"),
   /**
-   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). Default: an equal share of
-   * two fifths of `maxMemoryBytes`, and of a third of the heap for its objects. A value that you set replaces both
-   * limits.
+   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). If it is not set, there
+   * are two limits, one from the memory and one from V8's heap. Default: an equal share of two fifths of
+   * `maxMemoryBytes`, and of a third of the heap for its objects. A value that you set replaces both limits.
    */
   maxStateBytes: setting(
     stateBytes,
@@ -442,6 +446,8 @@ export const nodeSettings = {
   logLevel: setting(oneOf(LOG_LEVELS), "info", "<level>", "log level"),
 };
 
+// ---- types ----------------------------------------------------------------------------------------------------------
+
 /** The settings of table `S` as a user gives them: those named in `R` are required, the rest optional. */
 export type Given<S extends Settings, R extends keyof S> = Readonly<Checked<Pick<S, R>> & Partial<Checked<Omit<S, R>>>>;
 
@@ -461,8 +467,8 @@ export type Size = `${number}${string}B`;
 
 /** The options `T`, in which each duration and size may also be a string with a unit. */
 export type WithUnits<T> = {
-  // An option's name tells whether it is a duration or a size. Two options hold further options: `limits` directly, and
-  // `groupSettings` under each group's name.
+  // An option's name tells whether it is a duration or a size. Two options of `startNode` hold further options:
+  // `limits` directly, and `groupSettings` under each group's name.
   [N in keyof T]: N extends "limits"
     ? WithUnits<T[N]>
     : N extends "groupSettings"

@@ -45,11 +45,15 @@ export function loadTls(name: TlsSetting, given: TlsConfig, defaultCa?: string):
   return { ca, cert, key, ...(given.nodeName !== undefined && { nodeName: given.nodeName }) };
 }
 
-/** Reads `etcdTls`. `native` is the node's `tls`. @throws naming the field. */
-export function etcdTlsOf(given: TlsConfig, native: ResolvedTls | undefined): ResolvedEtcdTls {
+/** Reads `etcdTls`. `mainTls` is the `tls` of the node's own port. @throws naming the field. */
+export function etcdTlsOf(given: TlsConfig, mainTls: ResolvedTls | undefined): ResolvedEtcdTls {
   const hasOwnAuthority = namesAuthority(given);
-  const tls = { ...loadTls("etcdTls", given, native?.ca ?? ""), hasOwnAuthority, trustsIntermediates: hasOwnAuthority };
-  if (hasOwnAuthority) checkSeparate(tls, native);
+  const tls = {
+    ...loadTls("etcdTls", given, mainTls?.ca ?? ""),
+    hasOwnAuthority,
+    trustsIntermediates: hasOwnAuthority,
+  };
+  if (hasOwnAuthority) checkSeparate(tls, mainTls);
   return tls;
 }
 
@@ -109,7 +113,8 @@ function countCertificateStarts(pem: string): number {
 }
 
 /**
- * @throws ConfigError if the other nodes, which have the same authorities, would refuse node `id` after this renewal.
+ * Checks that a renewed certificate still identifies its holder as node `id`.
+ * @throws ConfigError if the other nodes, which have the same authorities, would refuse it
  */
 export function checkStaysNode(id: number, before: TransportTls, next: TransportTls): void {
   const isSigned = ({ ca, cert }: TransportTls): boolean => leadsTo(certificatesIn(ca), certificatesIn(cert));
@@ -127,14 +132,14 @@ export function checkStaysNode(id: number, before: TransportTls, next: Transport
 
 /**
  * @throws ConfigError if the etcd port's own authority could issue a certificate that the node's own port takes for a
- * node's. `native` is the `tls` of that port.
+ * node's. `mainTls` is the `tls` of that port.
  */
-export function checkSeparate(etcd: TransportTls, native: TransportTls | undefined): void {
-  // Without `nodeName`, any certificate whose name is a node id counts as a node's. With it, only the names that the
-  // operator has chosen for the nodes count, so the check is skipped.
-  if (native === undefined || native.nodeName !== undefined) return;
+export function checkSeparate(etcd: TransportTls, mainTls: TransportTls | undefined): void {
+  // Without `nodeName`, any certificate whose name is a node id counts as a node's, even that of an etcd user called
+  // "1". With it, only the names that the operator has reserved for the nodes count, so the check is skipped.
+  if (mainTls === undefined || mainTls.nodeName !== undefined) return;
 
-  const nodeAuthorities = certificatesIn(native.ca);
+  const nodeAuthorities = certificatesIn(mainTls.ca);
   const clientAuthorities = certificatesIn(etcd.ca);
   // A clients' authority is shared if it is one of the nodes' authorities, or has a chain up to one. That chain may
   // need an intermediate certificate that is only in the etcd port's certificate file, so that file supplies issuers

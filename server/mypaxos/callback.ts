@@ -59,43 +59,44 @@ export function isCommand(value: unknown): boolean {
 /** Adapts the callback of one group to the `StateMachine` interface. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
   /**
-   * A stable snapshot is a point-in-time view that the server may read gradually, and this class offers none. False is
-   * the default, but without the field the server would call `snapshot` once on trial, to detect its return type.
+   * Tells the server that a snapshot must be read at once, and not gradually between later commands. Without the field,
+   * the server would find that out with an extra call of `snapshot`, which would run the program's code.
    */
   readonly hasStableSnapshots = false;
   readonly #group: number;
   readonly #apply: PaxosCallback;
-  readonly #user: PaxosStateMachine | null;
+  /** The program's state machine, or null if it has given a bare callback. */
+  readonly #machine: PaxosStateMachine | null;
+  /** Whether each result in a batch is copied, because it may be an object that a later item of the batch changes. */
   #copiesResults = false;
 
   constructor(group: number, user: PaxosCallback | PaxosStateMachine) {
     this.#group = group;
-    this.#user = typeof user === "function" ? null : user;
+    this.#machine = typeof user === "function" ? null : user;
     this.#apply = typeof user === "function" ? user : (bytes) => user.apply(bytes);
   }
 
   /** @internal The program's own object, so that a node can warn if the same object is started twice. */
   get [Internal.wrapped](): object | null {
-    return this.#user;
+    return this.#machine;
   }
 
   /** Whether the user supplied snapshots, so that the log can be compacted. */
   get hasSnapshots(): boolean {
-    return this.#user !== null;
+    return this.#machine !== null;
   }
 
   /**
-   * Turns on the copying of results. A result may be an object that a later item of the same batch changes, so it needs
-   * a copy. But copying can change the size of a result, and a replica stops applying an entry's commands once their
-   * results are too large (service/server/sessions.ts). So all replicas must begin to copy at the same log index: when
-   * the cluster version rises.
+   * Turns on the copying of results when the cluster version rises, so that all replicas begin at the same log index.
+   * They could diverge otherwise: copying can change the size of the results, and that size decides how many commands
+   * of an entry are applied (service/server/sessions.ts).
    */
   [Internal.onClusterVersion](clusterVersion: number): void {
     this.#copiesResults = supports(clusterVersion, "copiedBatchResults");
   }
 
   apply(command: Command, { index }: ApplyContext): unknown {
-    if (isBytes(command)) return this.#call(command, `in entry ${index}`, false);
+    if (isBytes(command)) return this.#call(command, `in entry ${index}`, /* mustCopy */ false);
     return command.map((item, i) => {
       const where = `at item ${i + 1} of ${command.length} in entry ${index}`;
       const result = this.#call(item, where, this.#copiesResults);
@@ -108,23 +109,23 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   }
 
   snapshot(): Uint8Array[] {
-    if (this.#user === null) {
+    if (this.#machine === null) {
       throw new InvalidArgumentError(
         `group ${this.#group} has a bare callback without snapshots; give it { apply, snapshot, restore }`,
       );
     }
-    const state: unknown = this.#guarded("in snapshot()", () => (this.#user as PaxosStateMachine).snapshot());
+    const state: unknown = this.#guarded("in snapshot()", () => (this.#machine as PaxosStateMachine).snapshot());
     if (isBytes(state)) return [state];
     throw this.#error(`returned ${state === null ? "null" : typeof state} in snapshot(); it must be a Uint8Array`);
   }
 
   restore([state]: Iterable<Uint8Array>): void {
-    if (this.#user === null) {
+    if (this.#machine === null) {
       throw new InvalidArgumentError(
         `the state of group ${this.#group} is in a snapshot, which a bare callback cannot read; give it restore()`,
       );
     }
-    this.#guarded("in restore()", () => (this.#user as PaxosStateMachine).restore(state as Uint8Array));
+    this.#guarded("in restore()", () => (this.#machine as PaxosStateMachine).restore(state as Uint8Array));
   }
 
   /** Passes one item to the callback, and checks that the result can be encoded. `where` is for error messages. */
@@ -175,6 +176,7 @@ const OldEndEntryAt = { session: 1, token: 2 } as const;
 /** A client session in a snapshot of version 0.1, with its last sequence number and its cached results. */
 type OldRow = readonly [id: number, token: number, lastSeq: number, ...answers: Uint8Array[]];
 
+/** Today an entry that opens a session includes the limit on sessions. One of version 0.1 does not, and gets this. */
 const OLD_MAX_SESSIONS = 10_000;
 /**
  * Converts a numeric session token of version 0.1 to a string. New requests never carry one, but log replay compares

@@ -92,6 +92,7 @@ export class PaxosClient implements AsyncDisposable {
    * @throws ConfigError naming the field.
    */
   constructor(options: PaxosClientOptions = {}) {
+    // `configured` turns a validator's error into a ConfigError.
     configured(() => checkSettingNames("PaxosClient", options, OPTIONS));
     const { sendBufferSize, flushIntervalMs, logger, runtime, limits, ...settings } = options;
     const sending = configured(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
@@ -119,7 +120,7 @@ export class PaxosClient implements AsyncDisposable {
 
   /** Sets the node to try first. It must belong to the same cluster as the nodes that this client already knows. */
   setRemoteAddress(host: string, port: number): void {
-    if (this.#closing !== undefined) throw closedBefore();
+    if (this.#closing !== undefined) throw alreadyClosedError();
     this.#addNode(host, port, undefined);
     const key = keyOf(host, port);
     // Move the node to the front. A key that occurs twice keeps its first position in a Map.
@@ -171,6 +172,7 @@ export class PaxosClient implements AsyncDisposable {
    */
   close(options: CallOptions = {}): Promise<void> {
     try {
+      // This accepts null too, which `checkOptions` would reject.
       checkOptions("close", options ?? undefined, CALL_OPTIONS);
     } catch (error) {
       return Promise.reject(error);
@@ -185,7 +187,7 @@ export class PaxosClient implements AsyncDisposable {
 
   async #add(command: Command, group: number, options: CallOptions): Promise<unknown> {
     checkGroupId(group);
-    if (this.#closing !== undefined) throw closedBefore();
+    if (this.#closing !== undefined) throw alreadyClosedError();
     if (this.#nodes.size === 0) throw new NoAddressError();
     // An empty batch has an empty list of results, and needs no request.
     if (!isBytes(command) && command.length === 0) return command;
@@ -257,7 +259,8 @@ export class PaxosClient implements AsyncDisposable {
       await withDeadline(this.#runtime.clock, "close", deadline, this.flush());
       await Promise.allSettled(senders.map((sender) => sender.close({ timeoutMs: END_SESSION_TIMEOUT_MS })));
     } catch {
-      for (const sender of senders) sender.abort(closedDuring);
+      // A sender makes an error for each pending call, which says whether that call may have been applied.
+      for (const sender of senders) sender.abort(closedMidCallError);
     }
     await Promise.all(Array.from(this.#nodes.values(), (end) => end.close()));
   }
@@ -276,10 +279,10 @@ function copyOfItem(item: unknown): Uint8Array {
   );
 }
 
-function closedBefore(): ClientClosedError {
+function alreadyClosedError(): ClientClosedError {
   return new ClientClosedError("this client is closed; create a new one", false);
 }
 
-function closedDuring(maybeApplied: boolean): ClientClosedError {
+function closedMidCallError(maybeApplied: boolean): ClientClosedError {
   return new ClientClosedError("this client was closed before the call completed", maybeApplied);
 }

@@ -106,7 +106,7 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
     const byGroupName = <T>(toValue: (machine: CallbackMachine) => T): Record<string, T> =>
       Object.fromEntries(Array.from(this.#machines, ([id, machine]) => [groupName(id), toValue(machine)]));
     // `isOpen` lets clients in other processes call the group. `old` reads the data that version 0.1 wrote.
-    const settings = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
+    const withSnapshots = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
     const node = makeNode({
       engine: "paxos",
       ...this.#options,
@@ -115,7 +115,9 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
       groups: [],
       stateMachines: byGroupName((machine) => machine),
       // A `maxRaftState` of -1 turns snapshots off.
-      groupSettings: byGroupName(({ hasSnapshots }) => (hasSnapshots ? settings : { ...settings, maxRaftState: -1 })),
+      groupSettings: byGroupName(({ hasSnapshots }) =>
+        hasSnapshots ? withSnapshots : { ...withSnapshots, maxRaftState: -1 },
+      ),
     });
 
     node.on("error", (error, group) => this.emit("failure", error, groupIdOf(group)));
