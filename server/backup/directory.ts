@@ -32,7 +32,7 @@ import { engines } from "../group/engines.js";
 import { DIVERGED_FILE } from "../group/rebuilder.js";
 import { WrongDirectoryError } from "../identity/identity.js";
 import { decode, UNFINISHED, witnessIn, type Content } from "../identity/identity-file.js";
-import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
+import { writeBackup, type BackupEntry, type BackupHeader, type BackupPart, type GroupKind } from "./format.js";
 import { salvageCommand } from "../identity/only-copy.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
@@ -113,25 +113,24 @@ export function backupFromDirectory(dir: string, options: DirectoryBackupOptions
   return writeBackup(partsOf(dirs, kinds, options, progressOf(options)));
 }
 
-/** Yields the parts of the backup (format.ts). Each of `dirs` is a node of another cluster. */
+/** Yields the parts of the backup (format.ts). `dirs` has the directory of one node for each cluster. */
 async function* partsOf(
   dirs: readonly string[],
   kinds: ReadonlyMap<string, GroupKind>,
   options: DirectoryBackupOptions,
   progress: ReturnType<typeof progressOf>,
 ): AsyncGenerator<BackupPart> {
-  // Set once the caller's timeout has passed or its signal has fired. `refusal` finds out if that is so from the start.
-  let cancelError = refusal("backup", options);
+  // A backup does not begin if its timeout is 0 or its signal has fired.
+  const errorAtStart = refusal("backup", options);
+  if (errorAtStart !== undefined) throw errorAtStart;
+
+  let cancelError: Error | undefined;
   const checkCancelled = (): void => {
     if (cancelError !== undefined) throw cancelError;
   };
-  checkCancelled();
-  const stopWatching = watchDeadline(
-    realRuntime().clock,
-    "backup",
-    options,
-    (makeError) => (cancelError = makeError(/* maybeApplied */ false)),
-  );
+  const stopWatching = watchDeadline(realRuntime().clock, "backup", options, (makeError) => {
+    cancelError = makeError(/* maybeApplied */ false);
+  });
 
   const opened: OpenedState[] = [];
   try {
@@ -140,29 +139,21 @@ async function* partsOf(
     for (const dir of dirs) {
       clusters.push(await readCluster(dir, kinds, checkCancelled, options.salvage === true, opened));
     }
-    const losses = clusters.flatMap(({ groups, ownLoss: nodeLosses = [] }) => [
-      ...nodeLosses,
-      ...groups.flatMap(lossOf),
-    ]);
+    const losses = clusters.flatMap(({ nodeLosses, groups }) => [...nodeLosses, ...groups.flatMap(lossOf)]);
     for (const loss of losses) options.onLoss?.(loss);
 
     const totalBytes = clusters
       .flatMap(({ groups }) => groups)
       .reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
-    const commonFields = { createdAtMs: Date.now(), source: "directory", release: RELEASE } as const;
-    for (const [i, { clusterId, clusterIdentity, engine, groups }] of clusters.entries()) {
-      // Each cluster has a header. Only the first one lists the losses, and has `isSharded` if more clusters follow.
-      const header = {
-        ...commonFields,
-        clusterId,
-        ...(clusterIdentity && { clusterIdentity }),
-        engine,
-        ...(i === 0 && losses.length > 0 && { losses }),
-        groups: groups.map(({ name }) => name),
-      };
-      yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
+    const createdAtMs = Date.now();
+    for (const [i, cluster] of clusters.entries()) {
+      // Each cluster has a header. Only the first one lists the losses, and says whether more clusters follow.
+      const isFirst = i === 0;
+      const header = headerOf(cluster, createdAtMs, isFirst ? losses : []);
+      const hasMoreClusters = isFirst && clusters.length > 1;
+      yield { type: "header", header: hasMoreClusters ? { ...header, isSharded: true } : header };
 
-      for (const { name, snapshot, entries, files } of groups) {
+      for (const { name, snapshot, entries, files } of cluster.groups) {
         const index = snapshot?.index ?? 0;
         // The first field of a snapshot's metadata is its term or ballot.
         const term = (snapshot?.about[0] as number | undefined) ?? 0;
@@ -188,7 +179,24 @@ async function* partsOf(
   }
 }
 
-/** Reads the data of paged entries, which were left on disk to save memory. `first` is the index of the first entry. */
+function headerOf(cluster: StoredCluster, createdAtMs: number, losses: readonly string[]): BackupHeader {
+  const { clusterId, clusterIdentity, engine, groups } = cluster;
+  return {
+    createdAtMs,
+    source: "directory",
+    release: RELEASE,
+    clusterId,
+    ...(clusterIdentity && { clusterIdentity }),
+    engine,
+    ...(losses.length > 0 && { losses }),
+    groups: groups.map(({ name }) => name),
+  };
+}
+
+/**
+ * Returns consecutive entries, the first of which has index `first`, with their data. To save memory, storage may have
+ * left an entry's data on disk, with a `PagedBytes` in its place. If so, the whole range is read again.
+ */
 async function withData(
   entries: readonly BackupEntry[],
   first: number,
@@ -207,7 +215,7 @@ interface StoredCluster {
    * The losses of the node as a whole, as messages: a lost node.json, and replicas that had diverged from the other
    * nodes. Only a salvage has any. Damaged logs are in each group's `damage` instead.
    */
-  readonly ownLoss?: readonly string[];
+  readonly nodeLosses: readonly string[];
 }
 
 interface StoredGroup {
@@ -243,8 +251,6 @@ async function readCluster(
   const node = nodeFile ?? UNKNOWN_NODE;
   // If node.json is lost, the loop below corrects this when it meets a log of Paxos.
   let engine = (node.engine ?? "raft") as EngineName;
-  // Converts a stored state in an older format.
-  const upgrade = (old: StoredState): StoredState => engines[engine].upgrade(old, node.nodes ?? []);
 
   const groups: StoredGroup[] = [];
   const { present, lost } = await groupsIn(dir, node, kinds, isSalvage);
@@ -270,19 +276,22 @@ async function readCluster(
     const path = joinPath(dir, name);
     // What node.json records about the newest log file, by which storage notices if that file is missing.
     const witness = witnessIn(node, name);
+    const upgrade = upgraderOf(engine, node);
 
-    // A normal backup opens the files, and leaves large data on disk until it is written. A salvage opens none, and
-    // instead reads everything before the first damage into memory with `readStored`.
-    const files = isSalvage
-      ? undefined
-      : await openStored(path, upgrade, witness, pagingOptionsOf(MEMORY_BYTES, /* streamsSnapshot */ true)).catch(
-          throwWithAdvice,
-        );
-    if (files !== undefined) opened.push(files);
-    const state = files?.state ?? (await readStored(path, upgrade, witness, onDamage).catch(throwWithAdvice));
+    let files: OpenedState | undefined;
+    let state: StoredState;
+    if (isSalvage) {
+      // Read everything before the first damage into memory.
+      state = await readStored(path, upgrade, witness, onDamage).catch(throwWithAdvice);
+    } else {
+      // Keep the files open, and leave large data on disk until it is written.
+      const paging = pagingOptionsOf(MEMORY_BYTES, /* streamsSnapshot */ true);
+      files = await openStored(path, upgrade, witness, paging).catch(throwWithAdvice);
+      opened.push(files);
+      state = files.state;
+    }
 
-    // `head` is the stored hard state. Only that of Paxos has three fields.
-    if (nodeFile === null && state.head?.length === 3) engine = "paxos";
+    if (nodeFile === null && isOfPaxos(state)) engine = "paxos";
     groups.push({
       name,
       snapshot: state.snapshot,
@@ -294,8 +303,8 @@ async function readCluster(
 
   // An empty backup must not look like a success.
   const dataGroups = groups.filter(({ name }) => name !== USERS_GROUP);
-  const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
-  if (dataGroups.length > 0 && dataGroups.every(isLost)) {
+  const hasNothingIntact = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
+  if (dataGroups.length > 0 && dataGroups.every(hasNothingIntact)) {
     throw withAdvice(dataGroups[0]?.damage, () => NOTHING_TO_SALVAGE);
   }
 
@@ -306,8 +315,18 @@ async function readCluster(
     clusterIdentity: node.clusterIdentity,
     engine,
     groups,
-    ownLoss: [...nodeFileLosses, ...divergences],
+    nodeLosses: [...nodeFileLosses, ...divergences],
   };
+}
+
+/** Returns the function that converts a group's stored state from an older format. */
+function upgraderOf(engine: EngineName, { nodes }: NodeFile): (old: StoredState) => StoredState {
+  return (old) => engines[engine].upgrade(old, nodes ?? []);
+}
+
+/** Tells the engine from the stored hard state (`head`), which has three fields only in Paxos. */
+function isOfPaxos({ head }: StoredState): boolean {
+  return head?.length === 3;
 }
 
 function salvageAdvice(directory: string, kinds: ReadonlyMap<string, GroupKind>): string {

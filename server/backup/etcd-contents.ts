@@ -77,6 +77,17 @@ function smallestSufficientBytes(isEnough: (bytes: number) => boolean): number {
   return bytes;
 }
 
+/** Returns the memory with which a node's default limit admits a state of this size. */
+function memoryNeededFor(stateBytes: number): number {
+  return smallestSufficientBytes((memoryBytes) => limitsOfNode(memoryBytes, {}).stateBytes >= stateBytes);
+}
+
+/** Returns the heap with which a node's default limit admits a state that has this many bytes on the heap. */
+function heapNeededFor(bytesOnHeap: number): number {
+  // If the memory is not known, a node has only the limit that follows from its heap, and that is in `stateBytes`.
+  return smallestSufficientBytes((heapBytes) => limitsOfNode(undefined, { heapBytes }).stateBytes >= bytesOnHeap);
+}
+
 /**
  * Describes a file that has been read. `rightsOf` converts etcd's permissions on key ranges into the closest rights on
  * key prefixes. The caller passes it in, because the module etcd/ is loaded only on demand.
@@ -96,13 +107,7 @@ export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRig
     }),
     roles: [...auth.roles.keys()],
     stateBytes: state.bytes,
-    needs: {
-      memoryBytes: smallestSufficientBytes((bytes) => limitsOfNode(bytes, {}).stateBytes >= state.bytes),
-      // If the memory is not known, the heap alone limits the state.
-      heapBytes: smallestSufficientBytes(
-        (heapBytes) => limitsOfNode(undefined, { heapBytes }).stateBytes >= state.heapBytes,
-      ),
-    },
+    needs: { memoryBytes: memoryNeededFor(state.bytes), heapBytes: heapNeededFor(state.heapBytes) },
     largestValueBytes,
     longKeys: database.longKeys.map(({ key }) => ({
       start: fromByteString(key.slice(0, SHOWN_KEY_BYTES)),
@@ -128,23 +133,34 @@ function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick
 
   // kvraft grants rights only on prefixes that are text. So a right on a single key widens to a prefix, and a range
   // that no such prefix describes, such as "a" to "m", is left out.
-  const notes = new Set<string>();
-  const quoted = (key: string): string => JSON.stringify(key.slice(0, SHOWN_KEY_BYTES));
-  for (const key of rights.widened) notes.add(`gains the keys that begin with ${quoted(key)}, which was a single key`);
-  for (const [start, end] of rights.omitted) {
-    notes.add(`lacks the range from ${quoted(start)} to ${quoted(end)}, which is no prefix of text`);
-  }
+  const read = flagsFor("read", rights.read);
+  const write = flagsFor("write", rights.write);
+  const notes = new Set([
+    ...rights.widened.map((key) => `gains the keys that begin with ${quoted(key)}, which was a single key`),
+    ...rights.omitted.map(
+      ([start, end]) => `lacks the range from ${quoted(start)} to ${quoted(end)}, which is no prefix of text`,
+    ),
+    ...[...read.leftOut, ...write.leftOut].map(
+      (prefix) => `lacks the prefix ${quoted(prefix)}, which the command cannot take`,
+    ),
+  ]);
+  return { commands: [add(...read.flags, ...write.flags)], notes: [...notes] };
+}
 
-  const flagsOf = (right: "read" | "write"): string[] => {
-    // The empty prefix covers all keys.
-    if (rights[right][0] === "") return [`--${right}-all`];
-    // The flag splits at commas and drops the blanks after them, and a terminal does not show control characters.
-    const fits = (prefix: string): boolean => prefix.length <= MAX_PREFIX_LENGTH && !/^\s|[,\p{C}]/u.test(prefix);
-    const kept = new Set(rights[right].filter(fits).slice(0, MAX_PREFIXES));
-    for (const prefix of rights[right]) {
-      if (!kept.has(prefix)) notes.add(`lacks the prefix ${quoted(prefix)}, which the command cannot take`);
-    }
-    return flagWords(`--${right}`, [...kept].join(","));
+const quoted = (key: string): string => JSON.stringify(key.slice(0, SHOWN_KEY_BYTES));
+
+/**
+ * Returns the flags of `kvraft user add` that grant a right on `prefixes`, and the prefixes that they cannot express.
+ */
+function flagsFor(right: "read" | "write", prefixes: readonly string[]): { flags: string[]; leftOut: string[] } {
+  // The empty prefix covers all keys.
+  if (prefixes[0] === "") return { flags: [`--${right}-all`], leftOut: [] };
+
+  // The flag splits at commas and drops the blanks after them, and a terminal does not show control characters.
+  const fits = (prefix: string): boolean => prefix.length <= MAX_PREFIX_LENGTH && !/^\s|[,\p{C}]/u.test(prefix);
+  const kept = new Set(prefixes.filter(fits).slice(0, MAX_PREFIXES));
+  return {
+    flags: flagWords(`--${right}`, [...kept].join(",")),
+    leftOut: prefixes.filter((prefix) => !kept.has(prefix)),
   };
-  return { commands: [add(...flagsOf("read"), ...flagsOf("write"))], notes: [...notes] };
 }

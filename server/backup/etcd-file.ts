@@ -9,7 +9,7 @@ import { DEFAULT_ENGINE, nodeSettings } from "../config/settings.js";
 import { BackupFileError } from "./errors.js";
 import { describeEtcd, limitsOfNode, type EtcdContents } from "./etcd-contents.js";
 import type { BackupHeader } from "./format.js";
-import { isProgressKey, jobsOf, type Job } from "./restore-groups.js";
+import { isProgressKey, jobsOf, type Job } from "./jobs.js";
 import type { Source } from "./source.js";
 import type { Spool } from "./spool.js";
 
@@ -46,14 +46,14 @@ export function etcdHeader({ kind }: EtcdContents, group: string): BackupHeader 
  * Copies a stream to a temporary file (spool.ts), because etcd's file is read by position. Returns the path instead if
  * the source has one.
  */
-export async function locate(source: Source, spool: Spool): Promise<Positioned | string> {
+export async function makeSeekable(source: Source, spool: Spool): Promise<Positioned | string> {
   if (source.path === undefined) return spool.addBytes(source.chunks);
   await source.close();
   return source.path;
 }
 
 /**
- * Reads the file that `locate` has returned, and keeps it open while `use` runs. @throws BackupFileError,
+ * Reads the file that `makeSeekable` has returned, and keeps it open while `use` runs. @throws BackupFileError,
  * DiskFailedError, HeapTooSmallError
  */
 export async function withEtcdFile<T>(

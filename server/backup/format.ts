@@ -47,7 +47,7 @@ export interface BackupHeader {
   /** The release that wrote the file. */
   readonly release: string;
   readonly clusterId: string;
-  /** The random identity of the cluster. A cluster below version 3 has none. */
+  /** The random identity of the cluster. It is absent if the cluster has not yet upgraded to cluster version 3. */
   readonly clusterIdentity?: string;
   readonly engine: string;
   /** The names of the groups, in the order in which they follow. */
@@ -85,7 +85,8 @@ export type BackupBytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 export const MAGIC = Uint8Array.from("KVRAFTBK", (letter) => letter.charCodeAt(0));
 const PREAMBLE_BYTES = 16;
-const HEAD_BYTES = 13;
+/** The fields before a part's payload: type, number, length and crc. */
+const PREFIX_BYTES = 13;
 const CRC_BYTES = 4;
 const TYPES = { header: 1, group: 2, snapshot: 3, entries: 4, end: 5 } as const;
 const KINDS: readonly unknown[] = ["kv", "system", "custom"] satisfies GroupKind[];
@@ -102,15 +103,15 @@ export async function* writeBackup(
   let number = 0;
   let crc = 0;
   const frame = (type: number, payload: Uint8Array): Uint8Array => {
-    const bytes = new Uint8Array(HEAD_BYTES + payload.length + CRC_BYTES);
+    const bytes = new Uint8Array(PREFIX_BYTES + payload.length + CRC_BYTES);
     const view = viewOf(bytes);
     view.setUint8(0, type);
     view.setUint32(1, number++);
     view.setUint32(5, payload.length);
     view.setUint32(9, crc32(bytes.subarray(0, 9)));
-    bytes.set(payload, HEAD_BYTES);
+    bytes.set(payload, PREFIX_BYTES);
     crc = extendChecksum(crc, payload);
-    view.setUint32(HEAD_BYTES + payload.length, crc);
+    view.setUint32(PREFIX_BYTES + payload.length, crc);
     return bytes;
   };
 
@@ -149,24 +150,25 @@ export async function* readParts(source: BackupBytes): AsyncGenerator<BackupPart
     let crc = 0;
     for (let number = 0; ; number++) {
       const { offset } = input;
-      const damaged = (why: string): Error => damage(`part ${number} at byte ${offset} ${why}`);
+      const badPart = (why: string): Error => damage(`part ${number} at byte ${offset} ${why}`);
 
-      const head = await input.takeAll(HEAD_BYTES);
-      const view = viewOf(head);
-      if (view.getUint32(9) !== crc32(head.subarray(0, 9))) throw damaged("has a wrong checksum");
-      if (view.getUint32(1) !== number) throw damaged(`is out of order: part ${view.getUint32(1)} stands in its place`);
+      const prefix = await input.takeExactly(PREFIX_BYTES);
+      const view = viewOf(prefix);
+      if (view.getUint32(9) !== crc32(prefix.subarray(0, 9))) throw badPart("has a wrong checksum");
+      if (view.getUint32(1) !== number) throw badPart(`is out of order: part ${view.getUint32(1)} stands in its place`);
 
-      const payload = await input.takeAll(view.getUint32(5));
+      const payload = await input.takeExactly(view.getUint32(5));
       crc = extendChecksum(crc, payload);
-      if (viewOf(await input.takeAll(CRC_BYTES)).getUint32(0) !== crc) throw damaged("has a wrong checksum");
+      if (viewOf(await input.takeExactly(CRC_BYTES)).getUint32(0) !== crc) throw badPart("has a wrong checksum");
 
-      if (head[0] === TYPES.end) {
-        if (!order.isComplete) throw damaged("ends the backup before its last group");
+      if (prefix[0] === TYPES.end) {
+        if (!order.isComplete) throw badPart("ends the backup before its last group");
         break;
       }
       const part = parsePart(view.getUint8(0), payload);
-      if (part === null) throw damaged("is malformed");
-      if (!order.accepts(part)) throw damaged("is out of order");
+      if (part === null) throw badPart("is malformed");
+      if (!order.allows(part)) throw badPart("is out of order");
+      order.advance(part);
       yield part;
     }
     const { offset } = input;
@@ -263,23 +265,31 @@ class Order {
     return this.#last !== null && this.#groupsSeen === this.#groupNames.length;
   }
 
-  accepts(part: BackupPart): boolean {
+  /** Returns whether `part` may come next. */
+  allows(part: BackupPart): boolean {
     const last = this.#last;
-    const isComplete = this.isComplete;
-    this.#last = part.type;
+    switch (part.type) {
+      case "header":
+        // In a sharded store's backup, another header may follow once a cluster has all its groups.
+        return last === null || (this.#isSharded && this.isComplete);
+      case "group":
+        return part.group.name === this.#groupNames[this.#groupsSeen];
+      case "snapshot":
+        return last === "group" || last === "snapshot";
+      case "entries":
+        return last === "group" || last === "snapshot" || last === "entries";
+    }
+  }
 
-    // A header comes first. In a sharded store's backup, another may follow once a cluster has all its groups.
+  advance(part: BackupPart): void {
     if (part.type === "header") {
-      if (last === null) this.#isSharded = part.header.isSharded === true;
+      if (this.#last === null) this.#isSharded = part.header.isSharded === true;
       this.#groupNames = part.header.groups;
       this.#groupsSeen = 0;
-      return last === null || (this.#isSharded && isComplete);
+    } else if (part.type === "group") {
+      this.#groupsSeen++;
     }
-    if (last === null) return false;
-    if (part.type === "group") return part.group.name === this.#groupNames[this.#groupsSeen++];
-
-    // A snapshot or entries must be inside a group, and no snapshot may follow the group's entries.
-    return last !== "header" && (part.type === "entries" || last !== "entries");
+    this.#last = part.type;
   }
 }
 
@@ -326,7 +336,8 @@ class Input {
     return pieces.length === 1 ? (pieces[0] as Uint8Array) : concatBytes(pieces);
   }
 
-  async takeAll(length: number): Promise<Uint8Array> {
+  /** Returns `length` bytes. @throws BackupFileError if the stream ends before them */
+  async takeExactly(length: number): Promise<Uint8Array> {
     const bytes = await this.take(length);
     if (bytes.length < length) throw truncation(this.offset);
     return bytes;

@@ -12,13 +12,13 @@ import {
   withDeadline,
   type CallOptions,
 } from "../../runtime/index.js";
-import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
+import { MAP_SHARD, ShardMemberAt, type SavedGroup } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { EtcdContents } from "./etcd-contents.js";
-import { etcdHeader, locate, withEtcdFile, type EtcdFile } from "./etcd-file.js";
+import { etcdHeader, makeSeekable, withEtcdFile, type EtcdFile } from "./etcd-file.js";
 import type { BackupBytes, BackupHeader, GroupKind } from "./format.js";
-import { Replayed, type GroupSummary, type ReplayedCluster } from "./replayed.js";
+import { Replayed, type GroupSummary, type ReplayedCluster, type ReplayedStore } from "./replayed.js";
 import { openSource, type Source } from "./source.js";
 import { Spool } from "./spool.js";
 
@@ -88,13 +88,14 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
 export async function inspectBackup(backup: BackupBytes, options: CallOptions = {}): Promise<BackupInspection> {
   checkOptions("inspectBackup", options, CALL_OPTIONS);
   const { clock } = realRuntime();
+  const nothingApplied = (makeError: (maybeApplied: boolean) => Error): Error => makeError(false);
+
   // `within` turns the timeout and the caller's signal into one signal, which stops `inspect` at its next chunk.
-  // `withDeadline` rejects at once, even if the stream hangs and no next chunk comes.
-  return within(clock, "inspectBackup", options, (limits) =>
-    withDeadline(clock, "inspectBackup", limits, inspect(backup, limits.signal), (makeError) =>
-      makeError(/* maybeApplied */ false),
-    ),
-  );
+  return within(clock, "inspectBackup", options, (limits) => {
+    const inspection = inspect(backup, limits.signal);
+    // The stream may hang, so that no next chunk comes. `withDeadline` rejects even then.
+    return withDeadline(clock, "inspectBackup", limits, inspection, nothingApplied);
+  });
 }
 
 /** Does the work of `inspectBackup`, without a clock. */
@@ -146,8 +147,8 @@ async function inspectEtcd(source: Source, checkCancelled: () => void): Promise<
     }
   }
   try {
-    // etcd's file is read by position. `locate` returns its path, or else copies the stream into the spool.
-    const seekableFile = await locate({ ...source, chunks: chunks() }, spool);
+    // etcd's file is read by position, so a stream without a path is copied into the spool.
+    const seekableFile = await makeSeekable({ ...source, chunks: chunks() }, spool);
     return await withEtcdFile(source, seekableFile, { keepsHistory: true, runtime, checkCancelled }, inspectionOf);
   } finally {
     await spool.close();
@@ -164,22 +165,27 @@ function inspectionOf({ database, contents, jobs }: EtcdFile): BackupInspection 
 function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: GroupSummary): InspectedGroup {
   const found = stores.find((each) => each.name === group.name);
   if (found === undefined) return { ...group, store: null };
-  const { bytes: _, ...store } = replayed.contentsOf(found);
-  const inspected = { ...group, store };
 
-  // `enrollment` is set if the group has joined a sharded store, and `mapOf` if it holds such a store's shard map.
-  // `slots` has the state of each shard in the group.
-  const { enrollment, mapOf, slots } = found.store;
-  if (enrollment === null && !mapOf) return inspected;
+  const { keys, leases, revision, jobs } = replayed.contentsOf(found);
+  const inspected = { ...group, store: { keys, leases, revision, jobs } };
+  const sharding = shardingOf(replayed, found);
+  return sharding === undefined ? inspected : { ...inspected, sharding };
+}
 
-  // If the backup covers the group's store, list the shards that a restore would give to the group. Otherwise list
-  // those that it was serving, apart from the special shard that holds the map.
-  const isCovered = !replayed.isForeign(found);
-  const restoredShards = replayed.sharded?.shardsOf(found.store) ?? [];
-  const servingSlots = [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving");
-  const shards = (isCovered ? restoredShards : servingSlots.map(([shard]) => shard)).sort((a, b) => a - b);
-  return {
-    ...inspected,
-    sharding: { name: enrollment?.member[ShardMemberAt.name] ?? null, hasMap: Boolean(mapOf), isCovered, shards },
-  };
+/** Describes a group's part in a sharded store. Returns undefined for a plain group. */
+function shardingOf(replayed: Replayed, group: ReplayedStore): InspectedGroup["sharding"] {
+  const { outline } = group;
+  const hasMap = Boolean(outline.mapOf);
+  if (outline.enrollment === null && !hasMap) return undefined;
+
+  // If the backup covers the group's store, list the shards that a restore would give to the group.
+  const isCovered = !replayed.isForeign(group);
+  const shards = isCovered ? (replayed.sharded?.shardsOf(outline) ?? []) : servedShardsOf(outline);
+  shards.sort((a, b) => a - b);
+  return { name: outline.enrollment?.member[ShardMemberAt.name] ?? null, hasMap, isCovered, shards };
+}
+
+/** Returns the shards that a group was serving, apart from the special shard that holds the map. */
+function servedShardsOf({ slots }: SavedGroup): number[] {
+  return [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving").map(([shard]) => shard);
 }

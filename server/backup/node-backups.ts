@@ -5,7 +5,8 @@ import { resolveLimits, type TransportLimits } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { localEnd } from "../peers/local-end.js";
 import type { Peers } from "../peers/peers.js";
-import { downloadGroup, onlineBackup, type BackupRoute } from "./online.js";
+import { downloadGroup } from "./download.js";
+import { onlineBackup, type BackupRoute } from "./online.js";
 import type { BackupOptions } from "./options.js";
 import { BackupSender, type SenderOptions } from "./sender.js";
 

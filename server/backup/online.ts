@@ -1,16 +1,10 @@
-// The receiving side of an online backup (protocol.ts). It finds each group's leader, has it freeze the group's state
-// (a capture), pulls one piece whenever the reader of the stream asks for more, and writes the file format. Remote
-// clients and nodes differ only in their `BackupRoute`. If the cluster holds a shard map, the clusters of the store's
-// groups follow it in the same file (sharded.ts).
+// Takes a backup of a running cluster. It downloads one group after another (download.ts), as fast as the reader of the
+// stream asks for more, and writes the file format (format.ts). Remote clients and nodes differ only in their
+// `BackupRoute`.
 //
-//   Plan                  any node lists the cluster's groups
-//   for each group:
-//     Open(token, group)  the leader captures the group's state under a random token
-//     Pull(token, 0...)   the leader returns the capture's pieces, one for each request
-//     Close(token)        the leader releases the capture
-//
-// A node whose data files were deleted keeps its state in memory, but cannot lead. If a group has no leader, the backup
-// falls back to the memory of such a node, and warns that it may lack writes.
+// A sharded store spans groups in several clusters, and one of the groups holds its shard map. A group that belongs to
+// such a store has a `role` in the plan of its cluster. If the cluster holds a shard map, the backup pauses the moves
+// of shards (sharded.ts), and the store's other clusters follow in the same file.
 
 import {
   AbortError,
@@ -18,7 +12,6 @@ import {
   emitWarning,
   interruptible,
   InvalidArgumentError,
-  KvraftError,
   nonEmpty,
   number,
   onAbort,
@@ -26,34 +19,22 @@ import {
   refusal,
   timeOfDay,
   watchDeadline,
-  withDeadline,
 } from "../../runtime/index.js";
-import { extendChecksum } from "../../storage/index.js";
-import type { CallOptions, Clock, Runtime } from "../../runtime/index.js";
-import { randomToken, type CopyStore, type StateCopy } from "../../service/internal.js";
+import type { CallOptions, Clock } from "../../runtime/index.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
-import { deadlineOf, type Deadline } from "../client/deadline.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
-import { hasReason } from "../protocol/reasons.js";
-import { LAST_COPY } from "../protocol/status.js";
+import { Download, unsupported, type ClusterRoute } from "./download.js";
 import { BackupError } from "./errors.js";
 import { noSuchStore } from "./etcd-format.js";
 import { writeBackup, type BackupPart } from "./format.js";
 import { COMMON_OPTIONS, FORMATS, progressOf, type BackupOptions } from "./options.js";
-import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type PlannedGroup } from "./protocol.js";
+import type { Plan, PlannedGroup } from "./protocol.js";
 import { IDLE_MS } from "./sender.js";
 import { inGroup, PausedStore, type Closable } from "./sharded.js";
 
-/** The means by which a backup calls the nodes of one cluster. */
-export interface BackupRoute {
-  readonly runtime: Runtime;
-  /** Returns the ids of the members that are known now. */
-  ids(): readonly number[];
-  /** Calls `"Service.Method"` in the group "node" of member `id`, as `ClientEnd.call` does. */
-  call<R>(id: number, method: string, args: unknown): Promise<R | null>;
-  /** Returns an error if retrying cannot help, for example because the client is closed. */
-  fatalError(): Error | null;
+/** The means by which a backup calls the nodes of one cluster, and reaches other clusters. */
+export interface BackupRoute extends ClusterRoute {
   /** Absent if the route cannot leave its cluster. */
   readonly shards?: ShardRoutes;
 }
@@ -69,18 +50,7 @@ export interface ShardRoutes {
   openCluster(group: ShardGroup): Closable & { readonly route: BackupRoute };
 }
 
-const REQUEST_TIMEOUT_MS = 30_000;
-const RETRY_MS = 100;
-/** The search for a leader moves on from a silent node after this time. It is longer than a read barrier may take. */
-const ATTEMPT_MS = 3000;
-const CLOSE_MS = 1000;
-/**
- * The backup is refused after this many rounds in which only nodes of a release without online backup have answered.
- * One round is not enough, because newer nodes may still be connecting.
- */
-const OLD_ROUNDS = 5;
-/** The refusals after which another node, or the same one later, may accept the request. */
-const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
+const checkTimeout = number(1, Infinity);
 
 /**
  * Returns a backup of all groups, or of one in etcd's format. Nothing is sent before the first read of the stream.
@@ -93,68 +63,43 @@ export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): A
   if (!isForEtcd && options.group !== undefined) {
     throw new InvalidArgumentError('group needs the format "etcd"; any other backup covers all groups', "group");
   }
-  const download = new Download(route, options);
-  const bytes = isForEtcd ? download.etcdFile(nonEmpty(group, "group")) : writeBackup(download.parts());
-  return interruptible(bytes, () =>
-    download.cancel(new AbortError("the reader has left the backup", false, undefined)),
-  );
+  const backup = new OnlineBackup(route, options);
+  const bytes = isForEtcd ? backup.etcdFile(nonEmpty(group, "group")) : writeBackup(backup.parts());
+  return interruptible(bytes, () => backup.cancel(new AbortError("the reader has left the backup", false, undefined)));
 }
 
-/**
- * Copies one group's state from its leader into `store`. @throws BackupError, the signal's reason, or what `store`
- * throws
- */
-export function downloadGroup(
-  route: BackupRoute,
-  group: string,
-  signal: AbortSignal,
-  store: CopyStore,
-): Promise<StateCopy> {
-  return new Download(route, { requestTimeoutMs: 2 * ATTEMPT_MS }).copyOf(group, signal, store);
-}
-
-/** One running backup, or one copy of a group for a replica that is being rebuilt. */
-class Download {
-  /** The route to the cluster that is being copied. */
-  #route: BackupRoute;
+class OnlineBackup {
+  /** The route to the cluster at which the backup begins. */
+  readonly #home: BackupRoute;
   readonly #options: CallOptions;
-  readonly #warnOfLoss: (warning: string) => void;
-  /** Set if the copy rebuilds a replica. It must then come from the leader, and not from another node's memory. */
-  #needsLeader = false;
-  /** The template for the timeout of a request: `step()` starts a new timeout of the same length, on the same clock. */
-  readonly #requestTimeout: Deadline;
-  readonly #progress: ReturnType<typeof progressOf>;
-  /** Aborted when the caller's deadline passes or its signal fires. The reason is the error to throw. */
-  readonly #cancelled = new AbortController();
-  /** The random token that names the current capture, and the nodes that may hold a capture with that token. */
-  #token = "";
-  readonly #holders = new Set<number>();
-  /**
-   * The resources that a sharded store's backup must close, in the order of opening: the pause of shard moves, and
-   * connections.
-   */
-  readonly #toClose: Closable[] = [];
+  readonly #download: Download;
   #createdAtMs = 0;
+  /** The estimated size of the backup, for reports of its progress. */
   #totalBytes = 0;
 
-  constructor(route: BackupRoute, options: BackupOptions) {
-    const { requestTimeoutMs } = options;
-    if (requestTimeoutMs !== undefined) number(1, Infinity)(requestTimeoutMs, "requestTimeoutMs");
-    this.#route = route;
+  constructor(home: BackupRoute, options: BackupOptions) {
+    const { requestTimeoutMs, onLoss } = options;
+    if (requestTimeoutMs !== undefined) checkTimeout(requestTimeoutMs, "requestTimeoutMs");
+    const progress = progressOf(options);
+    this.#home = home;
     this.#options = options;
-    this.#requestTimeout = deadlineOf(route.runtime.clock, requestTimeoutMs, REQUEST_TIMEOUT_MS);
-    this.#warnOfLoss = typeof options.onLoss === "function" ? options.onLoss : emitWarning;
-    this.#progress = progressOf(options);
+    this.#download = new Download(home, {
+      requestTimeoutMs,
+      warnOfLoss: typeof onLoss === "function" ? onLoss : emitWarning,
+      onPiece: (group, bytes) => progress(group, bytes, this.#totalBytes),
+    });
   }
 
+  /** Yields the parts of a backup in kvraft's format. */
   parts(): AsyncGenerator<BackupPart> {
     return this.#run((plan) => {
       this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
-      const maps = plan.groups.filter(({ role }) => role?.hasMap);
-      const map = maps.find(({ name }) => name === this.#route.shards?.group) ?? maps[0];
-      // Without a shard map, the backup covers only this cluster. `checkRestorable` throws if that would be useless.
-      if (map === undefined) return this.#streamCluster(checkRestorable(plan), null);
-      return this.#cancelIfStalled(this.#streamShardedStore(plan, map));
+      const mapGroups = plan.groups.filter(({ role }) => role?.hasMap);
+      const mapGroup = mapGroups.find(({ name }) => name === this.#home.shards?.group) ?? mapGroups[0];
+      if (mapGroup !== undefined) return this.#cancelIfStalled(this.#streamShardedStore(plan, mapGroup));
+
+      checkRestorableAlone(plan);
+      return this.#streamCluster(plan, /* paused */ null);
     });
   }
 
@@ -163,25 +108,13 @@ class Download {
     return this.#run((plan) => this.#streamEtcdFile(plan, group));
   }
 
-  async *#streamEtcdFile(plan: Plan, name: string): AsyncGenerator<Uint8Array> {
-    const stores = plan.groups.filter(({ kind }) => kind === "kv");
-    const group = stores.find((each) => each.name === name);
-    if (group === undefined) {
-      throw noSuchStore(
-        name,
-        stores.map((each) => each.name),
-      );
-    }
-    this.#totalBytes = group.bytes;
-    const [id, { format }] = await this.#capture(name, "etcd");
-    if (format === undefined) throw unsupported(id, "etcd's format");
-    // The caller gets copies, because each piece is verified after it has been yielded.
-    for await (const bytes of this.#streamPieces(id, name)) if (bytes.length > 0) yield bytes.slice();
+  cancel(error: Error): void {
+    this.#download.cancel(error);
   }
 
   /** Asks a node for the plan, which lists the cluster's groups, and follows it within the caller's deadline. */
   async *#run<T>(follow: (plan: Plan) => AsyncIterable<T>): AsyncGenerator<T> {
-    const { runtime } = this.#route;
+    const { runtime } = this.#home;
     const refused = refusal("backup", this.#options);
     if (refused !== undefined) throw refused;
     const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (makeError) =>
@@ -189,117 +122,26 @@ class Download {
     );
     try {
       this.#createdAtMs = timeOfDay(runtime);
-      yield* follow(await this.#fetchPlan());
+      yield* follow(await this.#download.fetchPlan());
     } finally {
       stopWatching?.();
-      await this.#close();
+      await this.#download.close();
     }
   }
 
-  async copyOf(group: string, signal: AbortSignal, store: CopyStore): Promise<StateCopy> {
-    this.#needsLeader = true;
-    const release = onAbort(signal, () => this.cancel(signal.reason as Error));
-    try {
-      const [id, { index }] = await this.#capture(group);
-      return { index, data: await store(index, this.#streamPieces(id, group)) };
-    } finally {
-      release();
-      await this.#close();
+  async *#streamEtcdFile(plan: Plan, name: string): AsyncGenerator<Uint8Array> {
+    const stores = plan.groups.filter(({ kind }) => kind === "kv");
+    const group = stores.find((each) => each.name === name);
+    if (group === undefined) {
+      const names = stores.map((each) => each.name);
+      throw noSuchStore(name, names);
     }
-  }
+    this.#totalBytes = group.bytes;
 
-  cancel(error: Error): void {
-    this.#cancelled.abort(error);
-    // The reader may never ask for another part, so the generator's cleanup may never run.
-    void this.#close();
-  }
-
-  async #close(): Promise<void> {
-    await this.#releaseCapture();
-    for (const each of this.#toClose.splice(0).reverse()) await each.close();
-  }
-
-  #closeLater<T extends Closable>(each: T): T {
-    this.#toClose.push(each);
-    return each;
-  }
-
-  async #fetchPlan(): Promise<Plan> {
-    const [, plan] = await this.#askUntilAccepted<Plan>("Plan", [], "no node has answered");
-    return plan;
-  }
-
-  /** Yields the map's cluster, and then each cluster with a group that the backup still lacks. */
-  async *#streamShardedStore(plan: Plan, map: PlannedGroup): AsyncGenerator<BackupPart> {
-    const home = this.#route;
-    const { shards } = home;
-    if (shards === undefined) {
-      const advice = "use `kvraft backup FILE`, or backup() of a client from connect()";
-      throw new BackupError(
-        "BACKUP_UNSUPPORTED",
-        `this store is sharded, and a node backs up only its own cluster; ${advice}`,
-      );
-    }
-
-    // Closing the client must also close the connections to the other clusters.
-    const unsubscribe = shards.onChange(() => {
-      const error = home.fatalError();
-      if (error !== null) this.cancel(error);
-    });
-    this.#closeLater({ close: async () => unsubscribe() });
-
-    // Pause the moves of shards. If the backup is cancelled meanwhile, the `finally` throws the reason for that, in
-    // place of whatever error it has caused in `begin`.
-    const { controller } = this.#closeLater(shards.openMap(map.name, this.#requestTimeout.clock));
-    const paused = this.#closeLater(
-      new PausedStore(controller, this.#cancelled.signal, this.#requestTimeout.timeoutMs),
-    );
-    await paused.begin(map.mapInMemory).finally(() => this.#throwIfStopped());
-
-    // Add the groups of other clusters to the estimated size.
-    const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));
-    for (const { group, bytes } of paused.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
-
-    // The map's group goes first, because a restore takes the first map in the file for that of the store.
-    yield* this.#streamCluster(
-      { ...plan, groups: [map, ...plan.groups.filter((each) => each !== map)] },
-      paused,
-      /* isSharded */ true,
-    );
-    for (const { group } of paused.groups) {
-      // Skip a group that was copied with an earlier cluster.
-      if (paused.has(group)) continue;
-      this.#throwIfStopped();
-      this.#route = this.#closeLater(shards.openCluster(group)).route;
-      try {
-        yield* this.#streamCluster(await this.#fetchPlan(), paused);
-      } catch (error) {
-        throw this.#cancelled.signal.aborted ? error : inGroup(group, error);
-      }
-      await paused.check(group);
-    }
-
-    // End the pause. This throws if a shard has moved in spite of it. Again, a cancellation takes precedence.
-    await paused.finish().finally(() => this.#cancelled.signal.throwIfAborted());
-  }
-
-  /**
-   * Cancels the backup if the reader stalls, which would otherwise keep shard moves paused for as long as this process
-   * lives.
-   */
-  async *#cancelIfStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {
-    const { clock } = this.#route.runtime;
-    const what = `the reader has taken nothing for ${IDLE_MS} ms, so shards may move again; take the backup again`;
-    for await (const part of parts) {
-      const timer = clock.setTimeout(() => this.cancel(new BackupError("BACKUP_INTERRUPTED", what)), IDLE_MS);
-      const release = onAbort(this.#cancelled.signal, () => clock.clearTimeout(timer));
-      try {
-        yield part;
-      } finally {
-        release();
-        clock.clearTimeout(timer);
-      }
-    }
+    const [id, { format }] = await this.#download.open(name, "etcd");
+    if (format === undefined) throw unsupported(id, "etcd's format");
+    // The caller gets copies, because each piece is verified after it has been yielded.
+    for await (const bytes of this.#download.pieces(id)) if (bytes.length > 0) yield bytes.slice();
   }
 
   /** Yields a cluster's header and its groups. `paused` is null unless the backup is of a sharded store. */
@@ -318,220 +160,104 @@ class Download {
     for (const group of groups) yield* this.#streamGroup(group, paused);
   }
 
-  async *#streamGroup(
-    { name, kind, role: plannedRole }: PlannedGroup,
-    paused: PausedStore | null,
-  ): AsyncGenerator<BackupPart> {
-    const [id, { index, term, role }] = await this.#capture(name);
-    // `role` is the group's part in a sharded store. A plain group has none.
-    if (role !== undefined && plannedRole === undefined && paused === null) {
-      throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
-    }
-    if (role !== undefined) paused?.onCaptured(name, role);
-    yield { type: "group", group: { name, kind, index, term } };
-    for await (const bytes of this.#streamPieces(id, name)) yield { type: "snapshot", bytes };
-  }
-
-  /**
-   * Makes a group's leader capture its state, and returns that node. `format` is a rest parameter so that the request
-   * has no third argument unless etcd's format is wanted.
-   */
-  #capture(group: string, ...format: [] | ["etcd"]): Promise<[id: number, opened: Opened]> {
-    this.#token = randomToken(this.#route.runtime);
-    return this.#askUntilAccepted<Opened>("Open", [this.#token, group, ...format], `group "${group}" has no leader`);
-  }
-
-  async *#streamPieces(id: number, name: string): AsyncGenerator<Uint8Array> {
-    for (let next = 0, crc = 0, isLast = false; !isLast; next++) {
-      const piece = await this.#pull(id, next);
-      // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. Comparing the two copies
-      // detects damage in transit.
-      const expected = piece.crc ?? extendChecksum(crc, (await this.#pull(id, next)).bytes);
-      isLast = piece.isLast;
-      if (isLast) await this.#releaseCapture();
-      this.#progress(name, piece.bytes.length, this.#totalBytes);
-      yield piece.bytes;
-
-      // Verify the piece only now. During the `yield`, the consumer has computed the file's own checksum over these
-      // bytes. If they are still intact after that, the file's checksum covers the right bytes. A check before the
-      // `yield` would miss a bit that flips in memory between the two.
-      crc = extendChecksum(crc, piece.bytes);
-      if (crc !== expected) throw damagedInTransit(id, name);
-    }
-  }
-
-  /**
-   * Tries the nodes in turn, a hinted leader first, until one accepts the request. Returns that node and its result.
-   * It repeats such rounds until the request's timeout, and then falls back to a node's memory.
-   * `problem` begins the error message if no node accepts.
-   */
-  async #askUntilAccepted<T>(
-    method: "Plan" | "Open",
-    args: readonly unknown[],
-    problem: string,
-  ): Promise<[id: number, value: T]> {
-    const deadline = this.#requestTimeout.step();
-    let leader: number | null = null;
-    let busy: KvraftError | null = null;
-    // A refusal which says that so many nodes have lost their files that only memory may hold the data.
-    let lastCopy: KvraftError | null = null;
-    // The nodes whose files are gone, each with the last log index that it has applied in memory.
-    const memoryIndexes = new Map<number, number>();
-
-    for (let roundsWithOnlyOld = 0; deadline.leftMs() > 0; await this.#backOff()) {
-      const untried = new Set(this.#route.ids());
-      // A node of this round whose release has no online backup, if there is one.
-      let oldNode: number | null = null;
-      let hasNewerNodeAnswered = false;
-      while (untried.size > 0 && deadline.leftMs() > 0) {
-        const id: number = leader !== null && untried.has(leader) ? leader : ([...untried][0] as number);
-        untried.delete(id);
-        const reply: BackupReply<T> | "old" | null = await this.#call<T>(id, method, args, ATTEMPT_MS);
-        if (reply === "old") {
-          if (id === leader) throw unsupported(id);
-          oldNode = id;
-          continue;
-        }
-
-        // A node that has not replied may have opened a capture all the same.
-        if (method === "Open" && (reply === null || reply.ok)) this.#holders.add(id);
-        if (reply === null) continue;
-        if (reply.ok) return [id, reply.value];
-
-        // The node has refused. Keep what the refusal says, for the next attempt and for the final error.
-        const error = new BackupError(reply.code, reply.message);
-        if (!TRANSIENT.includes(reply.code)) throw error;
-        if (reply.code === "BUSY") busy = error;
-        if (hasReason(reply.message, "lastCopy")) lastCopy = error;
-        if (reply.memoryIndex === undefined) {
-          memoryIndexes.delete(id);
-        } else {
-          memoryIndexes.set(id, reply.memoryIndex);
-        }
-        hasNewerNodeAnswered = true;
-        leader = reply.leader ?? leader;
+  async *#streamGroup(planned: PlannedGroup, paused: PausedStore | null): AsyncGenerator<BackupPart> {
+    const { name, kind } = planned;
+    const [id, { index, term, role }] = await this.#download.open(name);
+    if (role !== undefined) {
+      if (paused !== null) {
+        paused.onCaptured(name, role);
+      } else if (planned.role === undefined) {
+        throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
       }
-
-      if (oldNode !== null && !hasNewerNodeAnswered && ++roundsWithOnlyOld === OLD_ROUNDS) throw unsupported(oldNode);
-      // If half of the nodes or more have lost their files, no leader can be elected, so stop waiting for one.
-      if (memoryIndexes.size > 0 && 2 * memoryIndexes.size >= new Set(this.#route.ids()).size) break;
     }
 
-    // No node has accepted. Fall back to the memory of a node whose files are gone.
-    const fromMemory = this.#needsLeader ? undefined : await this.#openMemory<T>(memoryIndexes, args);
-    if (fromMemory !== undefined) return fromMemory;
-
-    // Throw the most telling error. `LAST_COPY` is a warning that ends in "keep every node running".
-    if (lastCopy !== null) throw lastCopy;
-    if (memoryIndexes.size > 0 && !this.#needsLeader) {
-      throw new BackupError("UNAVAILABLE", `${LAST_COPY}; no node has sent its memory, so take the backup again`);
-    }
-    const advice =
-      "check `kvraft status`; if no node says that its files are gone, and the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
-    throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeout.timeoutMs} ms; ${advice}`);
+    yield { type: "group", group: { name, kind, index, term } };
+    for await (const bytes of this.#download.pieces(id)) yield { type: "snapshot", bytes };
   }
 
-  async #pull(id: number, piece: number): Promise<Piece> {
-    for (const deadline = this.#requestTimeout.step(); deadline.leftMs() > 0; await this.#backOff()) {
-      const reply = await this.#call<Piece>(id, "Pull", [this.#token, piece], deadline.leftMs());
-      if (reply === "old") throw unsupported(id);
-      if (reply?.ok) return reply.value;
-      if (reply !== null && !TRANSIENT.includes(reply.code)) throw new BackupError(reply.code, reply.message);
+  /** Yields the map's cluster, and then each cluster with a group that the backup still lacks. */
+  async *#streamShardedStore(plan: Plan, mapGroup: PlannedGroup): AsyncGenerator<BackupPart> {
+    const download = this.#download;
+    const { shards } = this.#home;
+    if (shards === undefined) {
+      const advice = "use `kvraft backup FILE`, or backup() of a client from connect()";
+      throw new BackupError(
+        "BACKUP_UNSUPPORTED",
+        `this store is sharded, and a node backs up only its own cluster; ${advice}`,
+      );
     }
-    const what = `node ${id}, which was sending the backup, has not answered for ${this.#requestTimeout.timeoutMs} ms`;
-    throw new BackupError("BACKUP_INTERRUPTED", `${what}; take the backup again`);
+
+    // Closing the client must also close the connections to the other clusters.
+    const unsubscribe = shards.onChange(() => {
+      const error = this.#home.fatalError();
+      if (error !== null) this.cancel(error);
+    });
+    download.closeLater({ close: async () => unsubscribe() });
+
+    // Pause the moves of shards. If the backup is stopped meanwhile, report why, and not the error that this causes.
+    const { controller } = download.closeLater(shards.openMap(mapGroup.name, download.clock));
+    const paused = download.closeLater(new PausedStore(controller, download.signal, download.requestTimeoutMs));
+    await paused.begin(mapGroup.mapInMemory).finally(() => download.throwIfStopped());
+
+    // Add the groups of other clusters to the estimated size.
+    const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));
+    for (const { group, bytes } of paused.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
+
+    // The map's group goes first, because a restore takes the first map in the file for that of the store.
+    const groups = [mapGroup, ...plan.groups.filter((each) => each !== mapGroup)];
+    yield* this.#streamCluster({ ...plan, groups }, paused, /* isSharded */ true);
+
+    for (const { group } of paused.groups) {
+      // Skip a group that was copied with an earlier cluster.
+      if (paused.has(group)) continue;
+      download.throwIfStopped();
+      const { route } = download.closeLater(shards.openCluster(group));
+      download.switchCluster(route);
+      try {
+        yield* this.#streamCluster(await download.fetchPlan(), paused);
+      } catch (error) {
+        throw download.signal.aborted ? error : inGroup(group, error);
+      }
+      await paused.check(group);
+    }
+
+    // End the pause. This throws if a shard has moved in spite of it. Again, a cancellation takes precedence.
+    await paused.finish().finally(() => download.signal.throwIfAborted());
   }
 
   /**
-   * Captures the memory of the node that has applied most, among those whose files are gone. The second parameter holds
-   * the arguments of the refused `Open` request. Only refusals of `Open` fill `indexes`.
+   * Cancels the backup if the reader stalls, which would otherwise keep shard moves paused for as long as this process
+   * lives.
    */
-  async #openMemory<T>(
-    indexes: ReadonlyMap<number, number>,
-    [token, group, format = null]: readonly unknown[],
-  ): Promise<[id: number, value: T] | undefined> {
-    for (const [id] of [...indexes].sort(([, a], [, b]) => b - a)) {
-      this.#holders.add(id);
-      const reply = await this.#call<T>(
-        id,
-        "Open",
-        [token, group, format, /* from memory */ true],
-        this.#requestTimeout.timeoutMs,
-      );
-      if (reply === "old" || reply?.ok !== true) continue;
-      const what = `Since group "${group as string}" has no leader, it is read from the memory of node ${id}`;
-      // This reads: "... keep every node running until this backup is complete. Since group ..."
-      this.#warnOfLoss(
-        `${LAST_COPY} until this backup is complete. ${what}; the backup may be behind, and lack acknowledged writes`,
-      );
-      return [id, reply.value];
+  async *#cancelIfStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {
+    const { clock } = this.#home.runtime;
+    const what = `the reader has taken nothing for ${IDLE_MS} ms, so shards may move again; take the backup again`;
+    for await (const part of parts) {
+      const timer = clock.setTimeout(() => this.cancel(new BackupError("BACKUP_INTERRUPTED", what)), IDLE_MS);
+      const release = onAbort(this.#download.signal, () => clock.clearTimeout(timer));
+      try {
+        yield part;
+      } finally {
+        release();
+        clock.clearTimeout(timer);
+      }
     }
-    return undefined;
-  }
-
-  /** Resolves to null if there is no reply in time, and to "old" if the node's release has no online backup. */
-  async #call<T>(id: number, method: string, args: unknown, timeoutMs: number): Promise<BackupReply<T> | "old" | null> {
-    this.#throwIfStopped();
-    const limits = { timeoutMs, signal: this.#cancelled.signal };
-    const reply = this.#route.call<BackupReply<T>>(id, `${BACKUP_SERVICE}.${method}`, args);
-    try {
-      return await withDeadline(this.#requestTimeout.clock, method, limits, reply);
-    } catch (error) {
-      // A request that was cancelled in flight may still open a capture.
-      if (method === "Open") this.#holders.add(id);
-      this.#throwIfStopped();
-      const { code } = error as KvraftError;
-      if (code === "TIMEOUT") return null;
-      if (code !== "UNKNOWN_SERVICE") throw error;
-      this.#holders.delete(id);
-      return "old";
-    }
-  }
-
-  async #backOff(): Promise<void> {
-    this.#throwIfStopped();
-    await this.#requestTimeout.clock.sleep(RETRY_MS, this.#cancelled.signal);
-  }
-
-  #throwIfStopped(): void {
-    this.#cancelled.signal.throwIfAborted();
-    const error = this.#route.fatalError();
-    if (error !== null) throw error;
-  }
-
-  /** Releases the current capture. If a request is lost, the node's idle timeout does it. */
-  async #releaseCapture(): Promise<void> {
-    const holders = [...this.#holders];
-    const token = this.#token;
-    this.#holders.clear();
-    const close = async (id: number): Promise<unknown> => {
-      const reply = this.#route.call(id, `${BACKUP_SERVICE}.Close`, [token]);
-      return withDeadline(this.#route.runtime.clock, "Close", { timeoutMs: CLOSE_MS }, reply);
-    };
-    await Promise.allSettled(holders.map(close));
   }
 }
 
 /**
- * Returns the plan of a cluster without a shard map.
+ * Checks the plan of a cluster without a shard map.
  * @throws BackupError if all its data groups belong to a sharded store, which cannot be restored without its map
  */
-function checkRestorable(plan: Plan): Plan {
-  const groups = plan.groups.filter(({ kind }) => kind !== "system");
-  const { member, mapAddress } = groups[0]?.role ?? {};
-  if (!member || groups.some(({ role }) => role === undefined)) return plan;
+function checkRestorableAlone(plan: Plan): void {
+  const dataGroups = plan.groups.filter(({ kind }) => kind !== "system");
+  const hasPlainGroup = dataGroups.some(({ role }) => role === undefined);
+  if (hasPlainGroup) return;
+
+  // The first group stands for all in the message.
+  const { member, mapAddress } = dataGroups[0]?.role ?? {};
+  if (!member) return;
   const what = `this cluster is group ${JSON.stringify(member[ShardMemberAt.name])} of a sharded store, and cannot be restored alone`;
   const advice = `back up the whole store from the cluster with the shard map${mapAddress ? ` (${mapAddress})` : ""}`;
   throw new BackupError("BACKUP_UNSUPPORTED", `${what}; ${advice}`);
-}
-
-function damagedInTransit(id: number, group: string): BackupError {
-  const what = `group "${group}" has arrived from node ${id} with a wrong checksum`;
-  const advice = "take the backup again, and if that fails too, check the memory and the network of both machines";
-  return new BackupError("BACKUP_INTERRUPTED", `${what}; ${advice}`);
-}
-
-function unsupported(id: number, feature = "online backup"): BackupError {
-  const advice = "upgrade it, or stop one node and use `kvraft backup FILE --from-dir DIR`";
-  return new BackupError("BACKUP_UNSUPPORTED", `node ${id} runs a release without ${feature}; ${advice}`);
 }

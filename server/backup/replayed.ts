@@ -1,5 +1,6 @@
 // The first pass over a backup: it replays one group at a time, keeps a summary of each, and relates the key/value
-// groups to a sharded store. Restore, inspection and the refill of a lost shard group share this.
+// groups to a sharded store. Restore and inspection share this, and so does saved-shards.ts, which finds single shards
+// in a backup.
 //
 // A restore makes a second pass, in which it loads the groups again to write them. In between, they wait in a temporary
 // file, the spool (spool.ts), so that only one is in memory at a time.
@@ -22,8 +23,9 @@ import type { SavedGroup, ShardSizes } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { BackupFileError } from "./errors.js";
 import { visitBackup, type BackupBytes, type BackupGroup, type BackupHeader, type GroupKind } from "./format.js";
-import { jobsOf, keepCustom, replayStore, replaySystem, unlessMalformed } from "./restore-groups.js";
-import type { FirstState, Job, LoadedStore } from "./restore-groups.js";
+import { jobsOf, type Job } from "./jobs.js";
+import { keepCustom, replayStore, replaySystem, unlessMalformed } from "./restore-groups.js";
+import type { FirstState, LoadedStore } from "./restore-groups.js";
 import type { Spool, Spooled } from "./spool.js";
 
 export interface GroupSummary {
@@ -38,17 +40,17 @@ export interface GroupSummary {
 export interface ReplayedStore extends Pick<LoadedStore, "damagedKey"> {
   readonly name: string;
   /**
-   * The group's outline: the sharded store that it has joined (`enrollment`), whether it holds a map (`mapOf`), and the
-   * states of its shards. Of the keys, it has only those of the map.
+   * The group's part in a sharded store: the store that it has joined (`enrollment`), the id of the store whose map it
+   * holds (`mapOf`), and the states of its shards. Of the keys, it has only those of the map.
    */
-  readonly store: SavedGroup;
+  readonly outline: SavedGroup;
   readonly clusterVersion: number;
   /** The highest revision, version or epoch that the group has given out. */
   readonly highestNumber: number;
   /** The group's contents outside any shard. */
   readonly plain: StoreContents;
   readonly shards: ReadonlyMap<number, StoreContents>;
-  /** Loads the group again. @throws InvariantError if the second pass has not asked for it. */
+  /** Loads the group again. @throws InvariantError if the first pass has not kept it (see `SecondPass`). */
   readonly load: () => Promise<LoadedStore>;
 }
 
@@ -63,6 +65,9 @@ export interface ReplayedCluster {
   readonly members: ReadonlyMap<string, ReplayedStore>;
 }
 
+/** A cluster as it is read, before the sharded store is known. */
+type ClusterSummary = Omit<ReplayedCluster, "members">;
+
 /** The contents of a plain store, of a shard, or of all that a restore keeps of a key/value group. */
 export interface StoreContents extends ShardSizes {
   readonly keys: number;
@@ -75,15 +80,20 @@ export interface StoreContents extends ShardSizes {
 /** Says which groups the second pass will load, so that the first pass spools them. */
 export interface SecondPass {
   readonly spool: Spool;
-  /**
-   * If given, only the key/value groups that pass this test are kept, and no custom group. Without it, all groups of
-   * both kinds are kept.
-   */
-  readonly needs?: (group: SavedGroup) => boolean;
+  /** Selects some key/value groups, and so excludes all other groups. Default: all key/value and custom groups. */
+  readonly only?: (outline: SavedGroup) => boolean;
+}
+
+function willLoadStore({ only }: SecondPass, outline: SavedGroup): boolean {
+  return only === undefined || only(outline);
+}
+
+function willLoadCustoms({ only }: SecondPass): boolean {
+  return only === undefined;
 }
 
 /** Collects the summaries of one cluster's groups. */
-class ClusterReader implements Omit<ReplayedCluster, "members"> {
+class ClusterReader implements ClusterSummary {
   readonly header: BackupHeader;
   readonly groups: GroupSummary[] = [];
   readonly stores: ReplayedStore[] = [];
@@ -109,15 +119,13 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
       const loaded = await replayStore(group);
       const summary = unlessMalformed(name, () => summarize(loaded));
       let load: ReplayedStore["load"] = notSpooled;
-      // Keep the group for a second pass, unless that has a `needs` test which rejects it.
-      if (secondPass !== undefined && secondPass.needs?.(summary.store) !== false) {
+      if (secondPass !== undefined && willLoadStore(secondPass, summary.outline)) {
         load = staysInMemory
           ? fromMemory(loaded)
           : fromSpool(await secondPass.spool.add(this.header, group), replayStore);
       }
       this.stores.push({ name, ...summary, load });
-    } else if (secondPass !== undefined && secondPass.needs === undefined) {
-      // This is a custom group, which only a second pass over all groups needs.
+    } else if (secondPass !== undefined && willLoadCustoms(secondPass)) {
       const state = await keepCustom(group);
       this.customs.push(
         staysInMemory ? fromMemory(state) : fromSpool(await secondPass.spool.add(this.header, group), keepCustom),
@@ -144,12 +152,34 @@ function summarize({ store, clusterVersion, damagedKey }: LoadedStore): Omit<Rep
   }
   const highestNumber = highestNumberIn(store);
   if (!Number.isSafeInteger(highestNumber)) throw new Error(`${highestNumber} is no revision`);
-  return { store: outlineOf(store), clusterVersion, damagedKey, highestNumber, plain: measure(store), shards };
+  return { outline: outlineOf(store), clusterVersion, damagedKey, highestNumber, plain: measure(store), shards };
 }
 
 function measure(store: KvStore): StoreContents {
   const { size: keys, leases, revision } = store;
   return { keys, ...sizesOf(store), leases: leases.size, revision, jobs: jobsOf(store) };
+}
+
+const outlinesOf = ({ stores }: ClusterSummary): SavedGroup[] => stores.map(({ outline }) => outline);
+
+/** Returns the sharded store that the groups form. It counts only if its map is in the first cluster. */
+function findShardedStore(clusters: readonly ClusterSummary[]): SavedStore | null {
+  const found = SavedStore.find(clusters.flatMap(outlinesOf));
+  const [first] = clusters;
+  if (found === null || first === undefined) return null;
+  return outlinesOf(first).includes(found.mapGroup) ? found : null;
+}
+
+function membersOf({ stores }: ClusterSummary, sharded: SavedStore | null): ReplayedCluster["members"] {
+  const members = new Map<string, ReplayedStore>();
+  for (const each of stores) {
+    const name = sharded?.nameOf(each.outline);
+    if (name === undefined) continue;
+    // A restore makes a directory of this name, so it must be valid. `groupName` throws otherwise.
+    const validName = groupName(name, "the name of a group");
+    members.set(validName, each);
+  }
+  return members;
 }
 
 /**
@@ -178,22 +208,9 @@ export class Replayed {
     }
   }
 
-  private constructor(clusters: readonly Omit<ReplayedCluster, "members">[]) {
-    // Look for a sharded store among the outlines of all groups. It counts only if its map is in the first cluster.
-    const found = SavedStore.find(clusters.flatMap(({ stores }) => stores.map(({ store: outline }) => outline)));
-    const sharded = clusters[0]?.stores.some(({ store: outline }) => outline === found?.mapGroup) ? found : null;
-
-    const withMembers = (cluster: Omit<ReplayedCluster, "members">): ReplayedCluster => {
-      const members = new Map<string, ReplayedStore>();
-      for (const each of cluster.stores) {
-        const name = sharded?.nameOf(each.store);
-        // A restore makes a directory of this name.
-        if (name !== undefined) members.set(groupName(name, "the name of a group"), each);
-      }
-      return { ...cluster, members };
-    };
-    this.sharded = sharded;
-    this.clusters = clusters.map(withMembers) as [ReplayedCluster];
+  private constructor(clusters: readonly ClusterSummary[]) {
+    this.sharded = findShardedStore(clusters);
+    this.clusters = clusters.map((each) => ({ ...each, members: membersOf(each, this.sharded) })) as [ReplayedCluster];
   }
 
   /** The highest cluster version of a key/value group. The clusters of a sharded store may differ. */
@@ -209,15 +226,22 @@ export class Replayed {
    * Returns whether a group is part of a sharded store that the backup does not cover. A restore leaves such a group
    * empty.
    */
-  isForeign({ store }: ReplayedStore): boolean {
-    const isOwn = store === this.sharded?.mapGroup || this.sharded?.nameOf(store) !== undefined;
-    return !isOwn && (store.enrollment !== null || Boolean(store.mapOf));
+  isForeign({ outline }: ReplayedStore): boolean {
+    const isPlain = outline.enrollment === null && !outline.mapOf;
+    if (isPlain) return false;
+    if (this.sharded === null) return true;
+    const isCovered = outline === this.sharded.mapGroup || this.sharded.nameOf(outline) !== undefined;
+    return !isCovered;
   }
 
   /** Adds up what a restore keeps of a group: its keys outside any shard, and the shards that it is given. */
-  contentsOf({ store, plain, shards }: ReplayedStore): StoreContents {
-    // A backup without a sharded store gives the group no shards.
-    const all = [plain, ...(this.sharded?.shardsOf(store).flatMap((shard) => shards.get(shard) ?? []) ?? [])];
+  contentsOf({ outline, plain, shards }: ReplayedStore): StoreContents {
+    const all = [plain];
+    for (const shard of this.sharded?.shardsOf(outline) ?? []) {
+      const contents = shards.get(shard);
+      if (contents !== undefined) all.push(contents);
+    }
+
     const sum = (field: "keys" | "bytes" | "leases"): number => all.reduce((total, each) => total + each[field], 0);
     return {
       keys: sum("keys"),
@@ -237,8 +261,10 @@ export class Replayed {
     // single cluster that also has other data to restore.
     const foreign = first.stores.filter((each) => this.isForeign(each));
     const hasOtherData = first.groups.filter(({ kind }) => kind !== "system").length > foreign.length;
-    if (this.sharded === null && foreign.length > 0 && (!hasOtherData || others.length > 0)) {
-      const name = JSON.stringify(foreign[0]?.store.enrollment?.member[ShardMemberAt.name]);
+    const lacksMap = this.sharded === null && foreign.length > 0;
+    const isAccepted = others.length === 0 && hasOtherData;
+    if (lacksMap && !isAccepted) {
+      const name = JSON.stringify(foreign[0]?.outline.enrollment?.member[ShardMemberAt.name]);
       const why = "its shards may have moved since, and would then have two owners";
       return `the backup has group ${name} of a sharded store without its map, and a group cannot be restored alone: ${why}; ${advice}`;
     }

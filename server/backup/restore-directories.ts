@@ -84,7 +84,8 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
     const inner = await list(joinPath(directory, name)).catch(() => null);
     files.push(...(inner?.map((file) => `${name}/${file}`) ?? [name]));
   }
-  return files.sort((a, b) => Number(a === NODE_FILE) - Number(b === NODE_FILE));
+  const others = files.filter((file) => file !== NODE_FILE);
+  return files.includes(NODE_FILE) ? [...others, NODE_FILE] : others;
 }
 
 /** Returns what a directory's node.json says, or nothing if it is missing or damaged. */
@@ -104,11 +105,15 @@ export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" |
   const idsOfOccupied = new Map<string, unknown>();
   for (const directory of clusters.flatMap(directoriesOf)) {
     const files = await filesIn(directory, disk);
-    if (files.every((file) => file === `${NODE_FILE}.tmp`)) continue;
+    // A crash while node.json is first written leaves only its temporary file, which does not count.
+    const contents = files.filter((file) => file !== `${NODE_FILE}.tmp`);
+    if (contents.length === 0) continue;
+
     const { format, instanceId } = await readNodeFile(directory, disk);
     if (format === UNFINISHED) {
       unfinishedIds.add(instanceId);
     } else {
+      // Null stands for no id, so that it cannot match the undefined id of an unfinished directory.
       idsOfOccupied.set(directory, instanceId ?? null);
     }
   }
@@ -117,8 +122,9 @@ export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" |
   const names = [...idsOfOccupied.keys()].join(", ");
   const [are, those] = idsOfOccupied.size === 1 ? ["is", "that directory"] : ["are", "those directories"];
   const advice = `stop any node that uses ${those}, move ${those} away`;
+  const isOfCrashedRestore = (instanceId: unknown): boolean => unfinishedIds.has(instanceId);
   throw new WrongDirectoryError(
-    [...idsOfOccupied.values()].every((instanceId) => unfinishedIds.has(instanceId))
+    [...idsOfOccupied.values()].every(isOfCrashedRestore)
       ? `an earlier restore crashed after it had finished only ${names}; ${advice}, and run this restore again; discard any copies too`
       : `${names} ${are} not empty, and a restore never overwrites data; ${advice}, or choose another dataDir`,
   );
@@ -145,6 +151,9 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
       await undo(directories).catch(() => {});
       throw error;
     });
+
+    // Write the .gitignore files that keep the data out of a Git repository. `created` says which directories are new,
+    // and so cannot be tracked by Git yet.
     const created = directories.map(({ path }) => path);
     if (isRealDisk(disk)) for (const path of created) hideNodeFromGit(path, { created });
   } catch (error) {
@@ -208,12 +217,17 @@ type WriteTarget = NewCluster & WriteContext;
 async function writeToAll(target: WriteTarget, load: () => Promise<FirstState>, ends: LogEnds): Promise<void> {
   target.checkCancelled();
   const group = await load();
-  for (const path of directoriesOf(target)) {
+  for (const [nodeIndex, path] of directoriesOf(target).entries()) {
     const noteClosedEnd = async (end: ClosedEnd): Promise<void> => {
       ends.set(path, { ...ends.get(path), [group.name]: end });
     };
-    await writeGroup(target, joinPath(path, group.name), group, noteClosedEnd);
+    await writeGroup(target, joinPath(path, group.name), group, nodeIndex, noteClosedEnd);
   }
+}
+
+/** Joins the small pieces of a snapshot, because each write may cost a sync. An asynchronous one is joined already. */
+function inLargePieces(snapshot: ReturnType<FirstState["snapshot"]>): ReturnType<FirstState["snapshot"]> {
+  return Symbol.asyncIterator in snapshot ? snapshot : coalesce(snapshot);
 }
 
 /** Writes one replica's snapshot and log. When the storage closes, it tells `noteClosedEnd` where the log ends. */
@@ -221,6 +235,7 @@ async function writeGroup(
   target: WriteTarget,
   dir: string,
   group: FirstState,
+  nodeIndex: number,
   noteClosedEnd: (end: ClosedEnd) => Promise<void>,
 ): Promise<void> {
   const { engine, ids, disk, runtime, checkCancelled } = target;
@@ -243,10 +258,7 @@ async function writeGroup(
   });
 
   async function* pieces(): AsyncGenerator<Uint8Array> {
-    const bytes = group.snapshot();
-    // Each write may cost a sync, so join small pieces. `coalesce` takes only a synchronous iterable. An asynchronous
-    // snapshot comes from `newStore` (restore-groups.ts), which has joined each chunk with its framing already.
-    for await (const piece of Symbol.asyncIterator in bytes ? bytes : coalesce(bytes)) {
+    for await (const piece of inLargePieces(group.snapshot(nodeIndex))) {
       checkCancelled();
       yield piece;
     }
@@ -266,9 +278,16 @@ async function writeGroup(
     if (index > 0) {
       // `take` streams the snapshot into a file. It is optional in the type, but a storage on a disk has it.
       const data = await (storage as Required<typeof storage>).take(index, pieces());
-      // This write commits the file. `about` is the snapshot's metadata: its term and the members. `isForeign` says
-      // that no stored entries cover the snapshot, so the write completes only once the snapshot is durable.
-      await write({ head, snapshot: { index, about: [group.term, ids], data }, isForeign: true, cutFrom: index + 1 });
+      // This write commits the file, in the way that a follower installs a leader's snapshot.
+      await write({
+        head,
+        // `about` is the snapshot's metadata: its term and the members.
+        snapshot: { index, about: [group.term, ids], data },
+        // No stored entries cover the snapshot, so the write must not complete before the snapshot is durable.
+        isForeign: true,
+        // The log is empty from this index on.
+        cutFrom: index + 1,
+      });
     }
 
     // All nodes get the same entries, so their first leader commits them. For Paxos each is a vote in the promised

@@ -4,11 +4,10 @@
 // A restore also accepts a snapshot file of etcd, which has no such groups. `newSystem` and `newStore` then create
 // them.
 //
-// A replay runs a state machine inside `Sessions`, the layer that deduplicates the clients' requests. This file also
-// finds the periodic jobs in a replayed store, for the reports of a restore and an inspection.
+// A replay runs a state machine inside `Sessions`, the layer that deduplicates the clients' requests.
 
 import { EntryType } from "../../consensus/index.js";
-import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
+import { oldFormat, type Retention } from "../../kvraft/internal.js";
 import { guardHeap, HeapTooSmallError } from "../../runtime/index.js";
 import { concatBytes, decode, encode, Internal, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SINCE, SnapshotChunks, splitSessions } from "../../service/internal.js";
@@ -26,24 +25,25 @@ export interface FirstState {
   /** The last index in the snapshot, or 0 if there is none, and its term. */
   readonly index: number;
   readonly term: number;
-  /** Returns the snapshot's bytes. It is called once for each node of the new cluster. */
-  readonly snapshot: () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+  /** Returns the snapshot's bytes. It is called once for each node of the new cluster, with its index from 0. */
+  readonly snapshot: (nodeIndex: number) => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
   /** The entries after the snapshot. Their terms never fall. */
   readonly entries: readonly BackupEntry[];
 }
 
 const FIRST_TERM = 1;
-/** The suffix of the key in which a periodic job (`Clerk.every`) records its last completed period. */
-const PROGRESS_KEY = "/.last";
 const PIECE_BYTES = 1 << 20;
 const NO_DATA = new Uint8Array(0);
 
-/** Applies a group's snapshot and log. @throws BackupFileError if this release cannot; HeapTooSmallError */
+/**
+ * Applies a group's snapshot and log. It checks the heap between the steps, to throw before V8 runs out of memory.
+ * @throws BackupFileError if this release cannot apply them; HeapTooSmallError
+ */
 async function replay<C, R>(group: BackupGroup, sessions: Sessions<C, R>): Promise<Sessions<C, R>> {
   try {
     if (group.snapshot !== null) {
       const chunks = new SnapshotChunks(group.snapshot);
-      // Give the reader of the snapshot a heap check, so that it throws before V8 runs out of memory.
+      // The reader makes its own heap check with `guardHeap`, as the loop below does.
       chunks[Internal.guardHeap](guardHeap);
       await sessions.restore(chunks);
     }
@@ -95,7 +95,7 @@ interface GroupPosition {
 function compacted(
   { name, lastIndex }: GroupPosition,
   sessions: { snapshot(): Iterable<Uint8Array> },
-  state: () => Iterable<Uint8Array>,
+  machineChunks: () => Iterable<Uint8Array>,
 ): FirstState {
   // A snapshot has a header, the client sessions, and the state machine's chunks. `splitSessions` returns a copy of the
   // header that counts no sessions, so the state machine's chunks can follow it directly.
@@ -103,7 +103,7 @@ function compacted(
   function* chunks(): Generator<Uint8Array> {
     yield header;
     try {
-      yield* state();
+      yield* machineChunks();
     } catch (error) {
       throw unreadable(name, error);
     }
@@ -137,8 +137,8 @@ export interface LoadedStore {
    * damaged copy with the intact text, it fails in the replay.
    */
   readonly damagedKey: string | undefined;
-  /** Returns the group's first state, in which `state` is the snapshot of the store. */
-  beginWith(state: () => Iterable<Uint8Array>): FirstState;
+  /** Returns the group's state in the new cluster. `storeChunks` yields the snapshot of the store to put into it. */
+  firstStateWith(storeChunks: () => Iterable<Uint8Array>): FirstState;
 }
 
 /** A restore drops the history, which may be as large as the memory of the node that it comes from. */
@@ -152,44 +152,21 @@ const NO_HISTORY: Retention = {
 
 /** Replays a key/value group into memory. @throws BackupFileError, HeapTooSmallError */
 export async function replayStore(group: BackupGroup, retention = NO_HISTORY): Promise<LoadedStore> {
-  const store = new GroupStore(0);
+  const store = new GroupStore(/* savedHistoryBytes */ 0);
   store[Internal.hooks].retention = retention;
   let damagedKey: string | undefined;
   store[Internal.hooks].onDamagedCopy = (key) => void (damagedKey ??= key);
+
+  // With `oldFormat`, the replay also reads the entries and snapshots of release 0.1.
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
   const position = positionOf(group);
   return {
     store,
     clusterVersion: sessions.clusterVersion,
     damagedKey,
-    beginWith: (state) => compacted(position, sessions, state),
+    firstStateWith: (storeChunks) => compacted(position, sessions, storeChunks),
   };
 }
-
-/**
- * The progress of a periodic job (`Clerk.every`). A job keeps it in an ordinary key, `JOBS + name + PROGRESS_KEY`, so
- * the functions below can read it from a replayed store.
- */
-export interface Job {
-  readonly name: string;
-  readonly lastRunMs: number;
-}
-
-type Entries = { entries(): Iterable<{ readonly key: string; readonly value: Value }> };
-
-export const isProgressKey = (key: string): boolean => key.startsWith(JOBS) && key.endsWith(PROGRESS_KEY);
-
-export function jobsOf(store: Entries): Job[] {
-  const jobs: Job[] = [];
-  for (const { key, value } of store.entries()) {
-    if (!isProgressKey(key) || typeof value !== "string" || !/^-?\d+$/.test(value)) continue;
-    jobs.push({ name: key.slice(JOBS.length, -PROGRESS_KEY.length), lastRunMs: Number(value) });
-  }
-  return jobs;
-}
-
-export const progressKeysOf = (jobs: readonly Job[]): Set<string> =>
-  new Set(jobs.map(({ name }) => JOBS + name + PROGRESS_KEY));
 
 /** Keeps the users of the system group, and drops its desired members, which are those of the old cluster. */
 export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
@@ -207,10 +184,10 @@ export async function replaySystem(group: BackupGroup): Promise<{ state: FirstSt
  * cluster version, which gates the features that a group may use, is the first one with cluster identities.
  */
 function newGroup(name: string, kind: GroupKind): BackupGroup {
-  // A `rules` entry sets the versions in force: here the cluster version that has introduced cluster identities, which
-  // is 3, and the first version of the state machine.
-  const versions = encode([EntryKind.rules, ...clusterTag(SINCE.clusterIdentity), FIRST_RULES]);
-  return { name, kind, index: 0, term: 0, snapshot: null, entries: [[FIRST_TERM, EntryType.command, versions]] };
+  const clusterVersion = clusterTag(SINCE.clusterIdentity);
+  const machineVersion = FIRST_RULES;
+  const versionEntry = encode([EntryKind.rules, ...clusterVersion, machineVersion]);
+  return { name, kind, index: 0, term: 0, snapshot: null, entries: [[FIRST_TERM, EntryType.command, versionEntry]] };
 }
 
 /** Returns the system group of a new cluster. */
@@ -218,16 +195,21 @@ export async function newSystem(): Promise<FirstState> {
   return (await replaySystem(newGroup(USERS_GROUP, "system"))).state;
 }
 
-/** Returns a key/value group of a new cluster, whose store has the snapshot that `state` yields. */
-export async function newStore(name: string, state: () => AsyncIterable<Uint8Array>): Promise<FirstState> {
-  // Take the snapshot of a group without store chunks. It has the magic, the header and, as its last frame, the end
-  // mark. The chunks of `state` go before that end mark.
-  const empty = (await replayStore(newGroup(name, "kv"))).beginWith(() => []);
-  const frames = [...(empty.snapshot() as Iterable<Uint8Array>)];
-  async function* snapshot(): AsyncGenerator<Uint8Array> {
-    yield concatBytes(frames.slice(0, -1));
-    for await (const chunk of state()) yield concatBytes(frameOf(chunk));
-    yield* frames.slice(-1);
+/** Returns a key/value group of a new cluster, whose store has the snapshot that `storeChunks` yields for a node. */
+export async function newStore(
+  name: string,
+  storeChunks: (nodeIndex: number) => AsyncIterable<Uint8Array>,
+): Promise<FirstState> {
+  // A snapshot is: magic | header | the store's chunks | end mark. `firstStateWith` cannot take chunks that arrive
+  // asynchronously. So it makes a snapshot without any, which supplies the parts around them.
+  const empty = (await replayStore(newGroup(name, "kv"))).firstStateWith(() => []);
+  const magicAndHeader = [...(empty.snapshot(0) as Iterable<Uint8Array>)];
+  const endMark = magicAndHeader.splice(-1);
+
+  async function* snapshot(nodeIndex: number): AsyncGenerator<Uint8Array> {
+    yield concatBytes(magicAndHeader);
+    for await (const chunk of storeChunks(nodeIndex)) yield concatBytes(frameOf(chunk));
+    yield* endMark;
   }
   return { ...empty, snapshot };
 }
@@ -259,7 +241,9 @@ export async function keepCustom(group: BackupGroup): Promise<FirstState> {
   });
 
   for (const id of splitSessions(sessions.snapshot()).ids) {
-    entries.push([term, EntryType.command, encode([EntryKind.end, id, null])]);
+    // An entry without a session token needs no proof that it comes from the session's owner.
+    const endSession = encode([EntryKind.end, id, /* token */ null]);
+    entries.push([term, EntryType.command, endSession]);
   }
   return { name, index, term: firstTerm, snapshot: () => piecesOf(snapshot ?? new SnapshotBlob([])), entries };
 }

@@ -29,19 +29,20 @@ import { addressText } from "../config/address-text.js";
 import { ConfigError, configured } from "../config/error.js";
 import { DEFAULT_ENGINE, DEFAULT_GROUP, nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
 import { expandHome } from "../config/typed-files.js";
-import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
+import { newClusterIdentity, newInstanceId, type RestoreKind } from "../protocol/instance.js";
 import { replayWarning } from "../space/replay-check.js";
 import { BackupFileError } from "./errors.js";
 import type { EtcdContents } from "./etcd-contents.js";
-import { etcdHeader, locate, withEtcdFile, type EtcdFile } from "./etcd-file.js";
+import { etcdHeader, makeSeekable, withEtcdFile, type EtcdFile } from "./etcd-file.js";
 import { floorAt, MAX_FLOOR, scaleWarning } from "./floor.js";
 import type { BackupBytes, BackupHeader } from "./format.js";
-import { Replayed, type ReplayedCluster } from "./replayed.js";
+import { jobsOf, progressKeysOf } from "./jobs.js";
+import { Replayed, type ReplayedCluster, type ReplayedStore } from "./replayed.js";
 import { checkEmpty, nodeDirectory, RETRY_ADVICE, writeClusters } from "./restore-directories.js";
 import type { NewCluster, WriteContext } from "./restore-directories.js";
-import { jobsOf, newStore, newSystem, progressKeysOf, type FirstState } from "./restore-groups.js";
+import { newStore, newSystem, type FirstState } from "./restore-groups.js";
 import { groupsAt, placeClusters, serversOf, type Destination, type PlacedCluster } from "./restore-shards.js";
-import { openSource } from "./source.js";
+import { openSource, type Source } from "./source.js";
 import { Spool } from "./spool.js";
 
 /** The options of `restore`. */
@@ -181,6 +182,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
 
+  // `configured` turns a validator's error into a ConfigError.
   const resolved = configured(() => resolveOptions(options));
   const directory = nodeDirectory(resolved.dataDir, idsOf(resolved.nodes)[0] as number);
   const { runtime = realRuntime(), disk = realDiskFor(directory), signal, timeoutMs = Infinity } = options;
@@ -191,23 +193,15 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     if (clock.now() >= deadline) throw new TimeoutError(`restore did not finish within ${timeoutMs} ms`, false);
   };
 
-  // This rejects a `signal` that is no AbortSignal. An aborted signal is left to `checkCancelled`.
-  const signalError = signal && refusal("restore", { signal });
-  if (signalError instanceof InvalidArgumentError) throw signalError;
+  checkIsSignal(signal);
   checkCancelled();
   await checkEmpty([{ dataDir: resolved.dataDir, ids: idsOf(resolved.nodes) }], disk);
 
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
   const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
   try {
-    // First open the input. A backup of kvraft is checked and replayed, and yields a `Replayed`. A file of etcd
-    // yields its source and `located`, which is the file's path or its copy in the spool.
-    const reading = openSource(backup).then(async (source) => {
-      const optionError = unsuitableOptionError(resolved, source.isEtcd);
-      // Close the source, and then throw the error.
-      if (optionError !== null) await source.close().then(() => Promise.reject(optionError));
-      return source.isEtcd ? { source, located: await locate(source, spool) } : Replayed.of(source.chunks, { spool });
-    });
+    // First read the input.
+    const reading = openSource(backup).then((source) => readInput(source, resolved, spool));
     const input = await withDeadline(clock, "restore", limits, reading).catch((error: unknown) => {
       // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
       checkCancelled();
@@ -218,10 +212,36 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     const context = { runtime, disk, checkCancelled };
     if (input instanceof Replayed) return await writeReplayed(input, resolved, context);
     const etcdOptions = { ...context, keepsHistory: resolved.keepRevisions, maxMemoryBytes: resolved.maxMemoryBytes };
-    return await withEtcdFile(input.source, input.located, etcdOptions, (file) => writeEtcd(file, resolved, context));
+    return await withEtcdFile(input.source, input.seekableFile, etcdOptions, (file) =>
+      writeEtcd(file, resolved, context),
+    );
   } finally {
     await spool.close();
   }
+}
+
+/** @throws InvalidArgumentError if `signal` is no AbortSignal. It may be aborted. */
+function checkIsSignal(signal: AbortSignal | undefined): void {
+  const error = signal && refusal("restore", { signal });
+  if (error instanceof InvalidArgumentError) throw error;
+}
+
+/** A file of etcd that is ready to be read by position. */
+interface EtcdInput {
+  readonly source: Source;
+  readonly seekableFile: Awaited<ReturnType<typeof makeSeekable>>;
+}
+
+/** Checks and replays a backup of kvraft. A file of etcd is only made seekable, and is checked later. */
+async function readInput(source: Source, resolved: ResolvedOptions, spool: Spool): Promise<Replayed | EtcdInput> {
+  const optionError = unsuitableOptionError(resolved, source.isEtcd);
+  if (optionError !== null) await closeAndThrow(source, optionError);
+  if (source.isEtcd) return { source, seekableFile: await makeSeekable(source, spool) };
+  return Replayed.of(source.chunks, { spool });
+}
+
+function closeAndThrow(source: Source, error: Error): Promise<never> {
+  return source.close().then(() => Promise.reject(error));
 }
 
 /** Returns the error for an option that does not apply to this kind of file, or null. */
@@ -258,13 +278,10 @@ async function writeEtcd(file: EtcdFile, resolved: ResolvedOptions, context: Wri
     instanceId: newInstanceId(revision, trial ? "trial" : "successor", runtime),
   };
 
-  // The cluster has two groups: the system group, which holds the users, and the store. `writeClusters` asks for the
-  // store's chunks once for each node, so counting the calls gives the node's index.
-  let nodeIndex = 0;
-  const groups = [
-    newSystem,
-    () => newStore(group, () => file.chunks(rebase, { index: nodeIndex++, count: ids.length })),
-  ];
+  // The cluster has two groups: the system group, which holds the users, and the store.
+  const storeChunks = (nodeIndex: number): AsyncIterable<Uint8Array> =>
+    file.chunks(rebase, { index: nodeIndex, count: ids.length });
+  const groups = [newSystem, () => newStore(group, storeChunks)];
   context.checkCancelled();
   await writeClusters([{ ...cluster, dataDir, ids, addresses: addressesOf(nodes), groups }], context);
 
@@ -303,10 +320,12 @@ async function writeReplayed(
   const floor = floorAt(nowMs, highestKnown, replayed.clusterVersion);
   if (nowMs < header.createdAtMs - MAX_SKEW_MS && above === undefined) throw clockBehind(header, nowMs);
 
-  const identities = placed.map(
-    ({ cluster }) => (trial ? undefined : cluster.header.clusterIdentity) ?? newClusterIdentity(runtime),
-  );
-  // A backup that is not sharded uses only `floor` and `droppedFrom`, so it needs no store id.
+  const identities = placed.map(({ cluster }) => {
+    if (trial) return newClusterIdentity(runtime);
+    return cluster.header.clusterIdentity ?? newClusterIdentity(runtime);
+  });
+  // Every key/value group is rewritten with `floor`, and without the keys that `droppedFrom` returns for it. The other
+  // fields matter only in a sharded store, to which they give a new id and new addresses.
   const restoredStore: NewStore = {
     id: sharded === null ? "" : randomToken(runtime),
     floor,
@@ -319,15 +338,13 @@ async function writeReplayed(
   for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
     const engine = resolved.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
     const groups = groupLoaders(replayed, cluster, restoredStore);
-    // If the backup has no identity, clients can recognize the restored cluster only by its name, the `clusterId`.
-    const kind = cluster.header.clusterIdentity === undefined ? "named" : "successor";
     clusters.push({
       dataDir,
       ids: idsOf(nodes),
       addresses: addressesOf(nodes),
       clusterId,
       clusterIdentity: identities[i] as string,
-      instanceId: newInstanceId(floor, trial ? "trial" : kind, runtime),
+      instanceId: newInstanceId(floor, trial ? "trial" : restoreKindOf(cluster.header), runtime),
       engine,
       groups,
     });
@@ -339,6 +356,7 @@ async function writeReplayed(
     describeCluster(replayed, each, clusters[i] as NewCluster),
   );
   const damagedKey = stores.find((each) => each.damagedKey !== undefined)?.damagedKey;
+  // `replayWarning` explains how to recover lost writes, which takes the data directory of the old cluster.
   const advice = "Keep the original directory, because the restored one has no way back";
   return {
     backup: header,
@@ -354,6 +372,14 @@ async function writeReplayed(
   };
 }
 
+/**
+ * Says how the clients of the old cluster recognize the restored one: by the random identity that it inherits
+ * ("successor"), or, if the backup has none, only by its `clusterId` ("named").
+ */
+function restoreKindOf({ clusterIdentity }: BackupHeader): RestoreKind {
+  return clusterIdentity === undefined ? "named" : "successor";
+}
+
 const idsOf = (nodes: Destination["nodes"]): number[] => nodes?.map(({ id }) => id) ?? [1];
 const addressesOf = (nodes: Destination["nodes"] = []): NewCluster["addresses"] =>
   Object.fromEntries(nodes.map((node) => [node.id, addressText(node)]));
@@ -361,15 +387,17 @@ const addressesOf = (nodes: Destination["nodes"] = []): NewCluster["addresses"] 
 /** Returns a function for each group of `cluster`, which loads the group and returns its state in the new cluster. */
 function groupLoaders({ sharded }: Replayed, cluster: ReplayedCluster, restoredStore: NewStore): NewCluster["groups"] {
   const { system, customs, stores } = cluster;
-  // `outline` is the summary of a group, without its shards' keys, that stayed in memory. `store` has all the data.
-  const storeLoaders = stores.map(({ store: outline, load }) => async (): Promise<FirstState> => {
-    const { store, beginWith: firstStateWith } = await load();
-    const snapshot = (): Iterable<Uint8Array> =>
-      sharded?.snapshotOf(store, restoredStore, outline) ??
-      rebasedSnapshot(store, restoredStore.floor, restoredStore.droppedFrom(store));
-    return firstStateWith(snapshot);
-  });
-  return [...(system === null ? [] : [() => Promise.resolve(system.state)]), ...customs, ...storeLoaders];
+  async function loadStore({ outline, load }: ReplayedStore): Promise<FirstState> {
+    const { store: data, firstStateWith } = await load();
+    return firstStateWith(() => {
+      if (sharded !== null) return sharded.snapshotOf(data, restoredStore, outline);
+      return rebasedSnapshot(data, restoredStore.floor, restoredStore.droppedFrom(data));
+    });
+  }
+
+  const systemLoaders = system === null ? [] : [() => Promise.resolve(system.state)];
+  const storeLoaders = stores.map((each) => () => loadStore(each));
+  return [...systemLoaders, ...customs, ...storeLoaders];
 }
 
 function describeCluster(
@@ -378,8 +406,8 @@ function describeCluster(
   written: NewCluster,
 ): RestoredCluster {
   const { clusterId, clusterIdentity, engine, instanceId, dataDir, ids } = written;
-  const shardGroups = Array.from(members, ([nameInStore, { name: nameInCluster, store }]) => {
-    return { name: nameInStore, group: nameInCluster, shards: replayed.sharded?.shardsOf(store) ?? [] };
+  const shardGroups = Array.from(members, ([nameInStore, { name: nameInCluster, outline }]) => {
+    return { name: nameInStore, group: nameInCluster, shards: replayed.sharded?.shardsOf(outline) ?? [] };
   });
   const emptiedGroups = stores.filter((each) => replayed.isForeign(each)).map(({ name }) => name);
   return {
@@ -441,11 +469,18 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
     skipMissedJobs: boolean(skipMissedJobs, "skipMissedJobs"),
     trial: boolean(options.trial ?? false, "trial"),
     keepRevisions,
-    // The check of `etcdGroup` accepts any well-formed name. The check of `groups` also rejects the reserved names.
-    etcdGroup: nodeSettings.groups([nodeSettings.etcdGroup(etcdGroup, "etcdGroup")], "etcdGroup")[0] as string,
+    etcdGroup: checkEtcdGroup(etcdGroup),
     maxMemoryBytes:
       maxMemoryBytes === undefined ? undefined : nodeSettings.maxMemoryBytes(maxMemoryBytes, "maxMemoryBytes"),
   };
+}
+
+/** Returns a group name that is well-formed, and not reserved. */
+function checkEtcdGroup(value: unknown): string {
+  const name = nodeSettings.etcdGroup(value, "etcdGroup");
+  // Only the validator of a node's list of groups rejects the reserved names.
+  nodeSettings.groups([name], "etcdGroup");
+  return name;
 }
 
 function nodesOf(nodes: unknown, field: string): readonly NodeAddress[] {

@@ -37,20 +37,21 @@ export async function findShards(
   running: RunningStore,
   spool: Spool,
 ): Promise<SavedCopies> {
-  const needs = ({ slots }: SavedGroup): boolean => shards.some((shard) => slots.get(shard)?.store !== undefined);
-  const replayed = await Replayed.of(backup, { spool, needs });
+  const hasLostShard = ({ slots }: SavedGroup): boolean =>
+    shards.some((shard) => slots.get(shard)?.store !== undefined);
+  const replayed = await Replayed.of(backup, { spool, only: hasLostShard });
   const id = isOfStore(replayed, running) ? replayed.sharded?.state.store.id : running.state.store.id;
   const groups = replayed.clusters
     .flatMap(({ stores }) => stores)
-    .filter(({ store }) => store.enrollment !== null && store.enrollment.member[ShardMemberAt.store] === id);
+    .filter(({ outline }) => outline.enrollment !== null && outline.enrollment.member[ShardMemberAt.store] === id);
   if (groups.length === 0) {
     const advice = "use a backup of the whole store, or one from the directory of a node of the lost group";
     throw new BackupFileError("BACKUP_INCOMPLETE", `the backup has no group of this sharded store; ${advice}`);
   }
   const holders = new Map<number, ReplayedStore>();
   for (const shard of shards) {
-    const epochIn = ({ store }: ReplayedStore): number => {
-      const slot = store.slots.get(shard);
+    const epochIn = ({ outline }: ReplayedStore): number => {
+      const slot = outline.slots.get(shard);
       return slot?.store === undefined ? 0 : slot.epoch;
     };
     const newest = groups.reduce((best, each) => (epochIn(each) > epochIn(best) ? each : best));
@@ -81,7 +82,7 @@ function isOfStore({ sharded, clusters, clusterVersion }: Replayed, running: Run
   const [{ header, stores }] = clusters;
   const { store, placements } = running.state;
   if (sharded?.state.placements.length !== placements.length) return false;
-  if (stores.find((each) => each.store === sharded.mapGroup)?.name !== running.group) return false;
+  if (stores.find((each) => each.outline === sharded.mapGroup)?.name !== running.group) return false;
   if (header.clusterIdentity !== undefined) return header.clusterIdentity === running.clusterIdentity;
   // A backup from below cluster version 3 has no identity. So the cluster's name must match, and the store's first
   // revision (`floor`) must show a restore after the backup was taken.

@@ -79,6 +79,9 @@ export interface SenderOptions {
 /** Freezes a group's current state, and returns its chunks. */
 type Freezer = () => Iterator<Uint8Array, undefined>;
 
+/** Does the work of one RPC method. */
+type Action<T> = (args: readonly unknown[], caller: Caller | undefined) => T | Promise<T>;
+
 interface CaptureKind {
   readonly isEtcd: boolean;
   /** Whether a node whose files are gone may capture its memory, although it does not lead. */
@@ -108,38 +111,9 @@ export class BackupSender {
 
   constructor(options: SenderOptions) {
     this.#options = options;
-    const { access } = options;
-
-    // Makes an RPC handler that runs `act` only for an operator, and turns a KvraftError into a reply.
-    const operatorHandler =
-      <T>(act: (args: readonly unknown[], caller: Caller | undefined) => T | Promise<T>) =>
-      async (args: unknown, caller?: Caller): Promise<BackupReply<T>> => {
-        const argList: readonly unknown[] = Array.isArray(args) ? args : [];
-        try {
-          // A node whose files are gone cannot bring its table of users up to date. Refuse a user at once, because its
-          // call would time out before the check of its rights did.
-          if (
-            caller &&
-            isUser(caller) &&
-            [...options.groups.values()].some(mayBackUpFromMemory) &&
-            !access.users.isCurrent()
-          ) {
-            throw new BusyError(`${LAST_COPY}; ${USE_NODES_SECRET}`);
-          }
-          await access.checkOperator(caller, OPERATION);
-          return { ok: true, value: await act(argList, caller) };
-        } catch (error) {
-          if (!(error instanceof KvraftError)) throw error;
-
-          // Only `Open` has a group's name as its second argument. Its failure tells the client where else to try: at
-          // the leader, or in this node's memory, which has applied the log up to `memoryIndex`.
-          const [, groupName] = argList;
-          const group = options.groups.get(groupName as string);
-          const memoryOffer = group && mayBackUpFromMemory(group) && { memoryIndex: group.service.lastApplied };
-          return { ok: false, code: error.code, message: error.message, leader: group?.leader ?? null, ...memoryOffer };
-        }
-      };
-
+    const operatorHandler = <T>(act: Action<T>) => {
+      return (args: unknown, caller?: Caller) => this.#handle(act, Array.isArray(args) ? args : [], caller);
+    };
     this.service = makeService(BACKUP_SERVICE, {
       Plan: operatorHandler(() => this.#plan()),
       Open: operatorHandler(([token, group, format, mayBeBehind], caller) =>
@@ -163,6 +137,31 @@ export class BackupSender {
   close(): void {
     this.#isClosed = true;
     for (const key of this.#transfers.keys()) this.#release(key);
+  }
+
+  /** Runs `act` only for an operator, and turns a KvraftError into a reply. */
+  async #handle<T>(act: Action<T>, args: readonly unknown[], caller: Caller | undefined): Promise<BackupReply<T>> {
+    const { access } = this.#options;
+    try {
+      if (caller && isUser(caller)) this.#refuseIfUsersAreStale();
+      await access.checkOperator(caller, OPERATION);
+      return { ok: true, value: await act(args, caller) };
+    } catch (error) {
+      if (!(error instanceof KvraftError)) throw error;
+      // Only `Open` has a group's name as its second argument.
+      const [, groupName] = args;
+      return refusalOf(error, this.#options.groups.get(groupName as string));
+    }
+  }
+
+  /**
+   * A user's rights are replicated, so checking them waits until this node's copy is current. If the node's files are
+   * gone, that wait would outlast the user's call. So the user is refused at once, and learns what to do instead.
+   */
+  #refuseIfUsersAreStale(): void {
+    const { groups, access } = this.#options;
+    const areFilesGone = [...groups.values()].some(mayBackUpFromMemory);
+    if (areFilesGone && !access.users.isCurrent()) throw new BusyError(`${LAST_COPY}; ${USE_NODES_SECRET}`);
   }
 
   #plan(): Plan {
@@ -219,12 +218,10 @@ export class BackupSender {
     this.#makeRoom();
 
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
-    // Without `freezeForEtcd`, the view is the state machine's own snapshot. `signal` aborts if the view becomes
-    // invalid.
-    const { view, signal } = service.freeze(
-      freezeForEtcd ?? (() => runStateMachineCode(name, () => buffersOf(service.state))),
-    );
-    const capture = new Capture(view, clock, pieceBytes);
+    const freezeAsSnapshot: Freezer = () => runStateMachineCode(name, () => buffersOf(service.state));
+    // `signal` aborts if the frozen state becomes invalid.
+    const { view: chunks, signal } = service.freeze(freezeForEtcd ?? freezeAsSnapshot);
+    const capture = new Capture(chunks, clock, pieceBytes);
     const stopListening = onAbort(signal, () => this.#release(key));
 
     const format = freezeForEtcd && ({ format: "etcd" } as const);
@@ -247,8 +244,8 @@ export class BackupSender {
   /** Evicts the least recently used capture if the limit is reached. @throws BusyError if that one is still in use. */
   #makeRoom(): void {
     if (this.#transfers.size < MAX_CAPTURES) return;
-    const usedAtMs = ([, transfer]: [unknown, { usedAtMs: number }]): number => transfer.usedAtMs;
-    const [key, oldest] = [...this.#transfers].reduce((a, b) => (usedAtMs(b) < usedAtMs(a) ? b : a));
+    const leastRecentFirst = [...this.#transfers].sort(([, a], [, b]) => a.usedAtMs - b.usedAtMs);
+    const [key, oldest] = leastRecentFirst[0] as [string, Transfer];
     if (this.#options.clock.now() - oldest.usedAtMs < EVICTABLE_MS) {
       throw new BusyError(`this node is already sending ${MAX_CAPTURES} backups; try again when one has finished`);
     }
@@ -300,6 +297,16 @@ export class BackupSender {
   }
 }
 
+/**
+ * Returns the reply to a failed request. If it was about a group, the reply tells the client where else to try: at the
+ * leader, or in this node's memory, which has applied the log up to `memoryIndex`.
+ */
+function refusalOf({ code, message }: KvraftError, group: SendingGroup | undefined): BackupReply<never> {
+  const reply = { ok: false, code, message, leader: group?.leader ?? null } as const;
+  if (group === undefined || !mayBackUpFromMemory(group)) return reply;
+  return { ...reply, memoryIndex: group.service.lastApplied };
+}
+
 /** The memory of a node whose files are gone may be the last copy, so a backup may read it without a leader. */
 function mayBackUpFromMemory({ suspension, service }: SendingGroup): boolean {
   return Boolean(suspension?.cause) && service.isReadable;
@@ -310,7 +317,11 @@ function mayBackUpFromMemory({ suspension, service }: SendingGroup): boolean {
  * clusters of a sharded store, and there may be no leader to read it from.
  */
 function mapInMemoryOf(group: SendingGroup): Pick<PlannedGroup, "mapInMemory"> {
-  const map = group.kv instanceof NodeShardServer ? group.kv.group.slots.get(MAP_SHARD)?.store : undefined;
+  const server = group.kv;
+  if (!(server instanceof NodeShardServer)) return {};
+  // The map is stored as a special shard of the group.
+  const { slots } = server.group;
+  const map = slots.get(MAP_SHARD)?.store;
   if (!map || !mayBackUpFromMemory(group)) return {};
   return { mapInMemory: Array.from(map.entries(), ({ key, value }) => ({ key, value })) };
 }

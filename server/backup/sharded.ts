@@ -6,7 +6,7 @@
 // no shard has moved by the end.
 
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
-import { ifLost, MoveBlockedError, ShardMemberAt, stateOf } from "../../shards/internal.js";
+import { ifLost, MoveBlockedError, stateOf } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { hasReason } from "../protocol/reasons.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
@@ -26,6 +26,11 @@ const MAP_READ_TIMEOUT_MS = 1000;
 export function inGroup(group: ShardGroup, error: unknown): unknown {
   if (!(error instanceof KvraftError)) return error;
   return new BackupError(error.code, `${placeOf(group)} cannot be backed up: ${error.message}`, { cause: error });
+}
+
+function unavailable(group: ShardGroup, problem: string): BackupError {
+  const adviceIfLost = ifLost(group.name);
+  return new BackupError("UNAVAILABLE", `${placeOf(group)} ${problem}; ${adviceIfLost}`);
 }
 
 /** A sharded store whose mover is paused for a backup. */
@@ -50,28 +55,18 @@ export class PausedStore {
 
   /**
    * Pauses the mover, waits for the moves in progress, and checks that every group replies. `mapInMemory` has the
-   * entries of the shard map, from the memory of a node whose data files are gone. They are used only if the map has no
+   * keys of the shard map, from the memory of a node whose data files are gone. They are used only if the map has no
    * leader.
    * @throws BackupError
    */
   async begin(mapInMemory: PlannedGroup["mapInMemory"] = []): Promise<void> {
-    const resumed = new Promise<void>((resolve) => (this.#resume = resolve));
-    const release = onAbort(this.#limits.signal, this.#resume);
     try {
-      // `whilePaused` keeps the mover paused until its callback's promise settles. The callback hands the map out to
-      // this method, and returns `resumed`, so the pause lasts beyond this method, until `#resume` is called.
-      this.#state = await new Promise<ShardMapState>((resolve, reject) => {
-        const holdPause = (state: ShardMapState): Promise<void> => {
-          resolve(state);
-          return resumed;
-        };
-        this.#pauseEnded = this.#controller.whilePaused(holdPause, this.#limits);
-        void this.#pauseEnded.catch(reject).finally(release);
-      });
+      this.#state = await this.#pause();
     } catch (error) {
       if ((error as KvraftError).code !== "TIMEOUT") throw error;
-      // The entries come without the map's revision, so 0 stands in for it.
-      this.#state = await this.#withoutPause(stateOf(mapInMemory, 0));
+      // Parse the keys of the map from memory. They come without a revision, so 0 stands in for it.
+      const inMemory = stateOf(mapInMemory, /* revision */ 0);
+      this.#state = await this.#withoutPause(inMemory);
       this.#pauseEnded = Promise.resolve();
     }
 
@@ -83,10 +78,7 @@ export class PausedStore {
       }
       if (report === null) {
         const advice = "a backup needs every group; start a majority of its nodes, and see `kvraft shards`";
-        throw new BackupError(
-          "UNAVAILABLE",
-          `${placeOf(group)} does not reply (${error}); ${advice}; ${ifLost(group.name)}`,
-        );
+        throw unavailable(group, `does not reply (${error}); ${advice}`);
       }
       // A group that is about to join has nothing to back up.
       if (report.member === null && this.#placementsOf(group).length === 0) continue;
@@ -103,10 +95,12 @@ export class PausedStore {
    * Returns whether the backup has a group, with all shards that the map gives it. One cluster may run several groups.
    */
   has(group: ShardGroup): boolean {
+    // A group has one name in the sharded store, and another in its own cluster.
+    const { name: nameInStore, group: nameInCluster } = group;
     return this.#captured.some(({ name, role: { member, serving } }) => {
-      if (name !== (group.group ?? DEFAULT_GROUP)) return false;
-      // `member` is a pair: the id of the store that the group has joined, and the group's name in that store.
-      if (member?.[0] !== this.#state.store.id || member[ShardMemberAt.name] !== group.name) return false;
+      if (name !== (nameInCluster ?? DEFAULT_GROUP) || !member) return false;
+      const [joinedStore, joinedAs] = member;
+      if (joinedStore !== this.#state.store.id || joinedAs !== nameInStore) return false;
       const epochs = new Map(serving);
       return this.#placementsOf(group).every(({ shard, epoch }) => epochs.get(shard) === epoch);
     });
@@ -119,11 +113,7 @@ export class PausedStore {
     // The copy lacks a shard. The likely cause is that the pause was lost and the shard has moved, and then `finish`
     // throws. If it does not, the fault is in the group.
     await this.finish();
-    const advice = "check its addresses and its data directories";
-    throw new BackupError(
-      "UNAVAILABLE",
-      `${placeOf(group)} lacks shards that the map gives it; ${advice}; ${ifLost(group.name)}`,
-    );
+    throw unavailable(group, "lacks shards that the map gives it; check its addresses and its data directories");
   }
 
   /** Ends the pause. @throws BackupError if a shard has moved in spite of it. */
@@ -137,6 +127,21 @@ export class PausedStore {
   /** Ends the pause, whatever has happened. */
   async close(): Promise<void> {
     await this.finish().catch(() => {});
+  }
+
+  /** Resolves to the map once the mover is paused. The pause lasts until `#resume` is called. */
+  #pause(): Promise<ShardMapState> {
+    const resumed = new Promise<void>((resolve) => (this.#resume = resolve));
+    const stopListening = onAbort(this.#limits.signal, this.#resume);
+    return new Promise((resolve, reject) => {
+      // `whilePaused` calls this once the mover is paused, and keeps it paused until the returned promise settles.
+      const holdPause = (state: ShardMapState): Promise<void> => {
+        resolve(state);
+        return resumed;
+      };
+      this.#pauseEnded = this.#controller.whilePaused(holdPause, this.#limits);
+      void this.#pauseEnded.catch(reject).finally(stopListening);
+    });
   }
 
   #placementsOf({ name }: ShardGroup): ShardMapState["placements"] {

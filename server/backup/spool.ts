@@ -53,11 +53,11 @@ export class Spool {
       return heldInMemory(group);
     }
     const start = this.#fileBytes;
-    const parts = [{ type: "header", header: { ...header, groups: [group.name] } } as const];
+    const headerPart = { type: "header", header: { ...header, groups: [group.name] } } as const;
     try {
       if (this.#isClosed) throw new KvraftError("ABORTED", "the backup is no longer needed");
       const file = await (this.#file ??= this.#open());
-      for await (const chunk of writeBackup(concat(parts, partsOfGroup(group)))) {
+      for await (const chunk of writeBackup(concat([headerPart], partsOfGroup(group)))) {
         await writeAll(file, chunk, this.#fileBytes);
         this.#fileBytes += chunk.length;
       }
@@ -76,28 +76,29 @@ export class Spool {
       throw this.#explain(error);
     };
     const start = this.#fileBytes;
-    // `size` counts all bytes of the stream so far, both those in the file and those in `unflushed`.
-    let unflushed: Uint8Array[] = [];
     let size = 0;
+    let unflushed: Uint8Array[] = [];
+    let unflushedBytes = 0;
     const flush = async (): Promise<DiskFile> => {
       if (this.#isClosed) throw new KvraftError("ABORTED", "the backup is no longer needed");
       const file = await (this.#file ??= this.#open());
       await writeAll(file, concatBytes(unflushed), this.#fileBytes);
-      this.#fileBytes = start + size;
+      this.#fileBytes += unflushedBytes;
       unflushed = [];
+      unflushedBytes = 0;
       return file;
     };
 
     for await (const chunk of chunks) {
       // A source may reuse its buffer.
       unflushed.push(new Uint8Array(chunk));
+      unflushedBytes += chunk.length;
       size += chunk.length;
-      const unflushedBytes = start + size - this.#fileBytes;
       if (unflushedBytes > MEMORY_BYTES) await flush().catch(fail);
     }
 
     // A stream that was too small for any flush is read from memory.
-    if (this.#fileBytes === start) {
+    if (unflushedBytes === size) {
       const bytes = concatBytes(unflushed);
       return { size: async () => size, read: async (at, length) => bytes.subarray(at, at + length) };
     }
@@ -126,13 +127,19 @@ export class Spool {
   async #open(): Promise<DiskFile> {
     const { disk, runtime } = this.#options;
     const name = `kvraft-spool-${Buffer.from(randomToken(runtime)).toString("hex")}.tmp`;
-    for (; ; this.#directory = dirname(this.#directory)) {
+    const nullIfDirectoryIsMissing = (error: NodeJS.ErrnoException): null => {
+      const hasParent = dirname(this.#directory) !== this.#directory;
+      if (error.code === "ENOENT" && hasParent) return null;
+      throw error;
+    };
+
+    for (;;) {
       const path = joinPath(this.#directory, name);
-      const file = await disk.open(path, "create").catch((error: NodeJS.ErrnoException) => {
-        if (error.code !== "ENOENT" || dirname(this.#directory) === this.#directory) throw error;
-      });
-      const isDirectoryMissing = file === undefined;
-      if (isDirectoryMissing) continue;
+      const file = await disk.open(path, "create").catch(nullIfDirectoryIsMissing);
+      if (file === null) {
+        this.#directory = dirname(this.#directory);
+        continue;
+      }
 
       await retrying
         .retry(() => disk.remove(path))
@@ -150,10 +157,9 @@ export class Spool {
   }
 }
 
-const heldInMemory =
-  (group: BackupGroup): Spooled =>
-  () =>
-    Promise.resolve(group);
+function heldInMemory(group: BackupGroup): Spooled {
+  return () => Promise.resolve(group);
+}
 
 async function* concat<T>(first: Iterable<T>, second: AsyncIterable<T>): AsyncGenerator<T> {
   yield* first;
