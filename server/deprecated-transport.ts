@@ -9,13 +9,40 @@ import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./protocol/group-routes.js";
 
 // The option names that `listen` and `connectTo` accept. Both take those of an endpoint.
-const ENDPOINT_OPTIONS =
-  "runtime sockets clusterId engine tls secret keyring limits logger memory coalesce host port".split(" ");
+const ENDPOINT_OPTIONS = [
+  "runtime",
+  "sockets",
+  "clusterId",
+  "engine",
+  "tls",
+  "secret",
+  "keyring",
+  "limits",
+  "logger",
+  "memory",
+  "coalesce",
+  "host",
+  "port",
+];
 const LISTEN_OPTIONS = [
   ...ENDPOINT_OPTIONS,
-  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer onPeerGone onStranger onLogin connectionBudget instanceId clusterIdentity".split(
-    " ",
-  ),
+  "advertise",
+  "nodeId",
+  "server",
+  "groups",
+  "members",
+  "users",
+  "allowUnauthenticated",
+  "roundTripMs",
+  "forwarding",
+  "anyNodeId",
+  "onPeer",
+  "onPeerGone",
+  "onStranger",
+  "onLogin",
+  "connectionBudget",
+  "instanceId",
+  "clusterIdentity",
 ];
 const CONNECT_OPTIONS = [
   ...ENDPOINT_OPTIONS,
@@ -115,8 +142,9 @@ class SharedEnd implements TcpEnd {
 
   constructor(inner: transport.TcpEnd, open: Set<SharedEnd>, group: string | undefined) {
     this.#inner = inner;
-    this.#open = open.add(this);
+    this.#open = open;
     this.#group = group;
+    open.add(this);
   }
 
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {

@@ -65,13 +65,18 @@ export function resolveCluster(values: object): ResolvedCluster {
 /** Reads the files that the cluster settings name, and requires `nodes`. */
 function completeCluster({ nodes, clusterId, secret, secretFile, tls }: GivenCluster): ResolvedCluster {
   return {
-    // If `nodes` is missing, its validator throws the usual error for it.
-    nodes: nodes ?? clusterSettings.nodes(nodes, "nodes"),
+    nodes: requireNodes(nodes),
     clusterId,
     secret: secretOf("secret", secret, secretFile),
     tls: tls && loadTls("tls", tls),
     exposed: [...exposedBy("secretFile", secretFile), ...exposedBy("tls.keyFile", tls?.keyFile)],
   };
+}
+
+function requireNodes(nodes: GivenCluster["nodes"]): readonly NodeAddress[] {
+  if (nodes !== undefined) return nodes;
+  // The validator rejects undefined, with an error that says what the setting must be.
+  return clusterSettings.nodes(undefined, "nodes");
 }
 
 /** Reads the secrets and certificates that these settings name. @throws ConfigError naming the field. */
@@ -95,29 +100,37 @@ function previousSecretOf(
   secret: ResolvedCluster["secret"],
 ): ResolvedCluster["secret"] {
   const previous = secretOf("previousSecret", previousSecret, previousSecretFile);
-  if (previous === undefined || secret !== undefined) return previous;
-  throw new ConfigError("previousSecret", "previousSecret is set without a new one; set secret or secretFile too");
+  if (previous !== undefined && secret === undefined) {
+    throw new ConfigError("previousSecret", "previousSecret is set without a new one; set secret or secretFile too");
+  }
+  return previous;
+}
+
+/** `ResolvedNode` does not have these under their own names, but in `http` and `etcd`. */
+const HTTP_AND_ETCD_SETTINGS = [
+  "httpHost",
+  "httpPort",
+  "etcdPort",
+  "etcdHost",
+  "etcdUrl",
+  "etcdGroup",
+  "etcdAllowPassword",
+  "etcdMaxTxnOps",
+  "etcdMaxRequestBytes",
+  "etcdVersion",
+  "historyRetention",
+] as const;
+
+function omit<T extends object, K extends keyof T>(values: T, names: readonly K[]): Omit<T, K> {
+  const kept = Object.entries(values).filter(([name]) => !names.includes(name as K));
+  return Object.fromEntries(kept) as Omit<T, K>;
 }
 
 /** @throws ConfigError naming the field. */
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
     const given = resolveSettings(nodeSettings, withoutSchema(values));
-    // The HTTP and etcd settings are left out of `config`, because the result holds them in `http` and `etcd`.
-    const {
-      httpHost,
-      httpPort,
-      etcdPort: _p,
-      etcdHost: _h,
-      etcdUrl: _u,
-      etcdGroup: _g,
-      etcdAllowPassword: _a,
-      etcdMaxTxnOps: _o,
-      etcdMaxRequestBytes: _b,
-      etcdVersion: _v,
-      historyRetention: _r,
-      ...config
-    } = given;
+    const config = omit(given, HTTP_AND_ETCD_SETTINGS);
     const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;
     const dataDir = expandHome(config.dataDir);
     const cluster = completeCluster(config);
@@ -128,6 +141,7 @@ export function resolveNode(values: object): ResolvedNode {
       throw mustBe("myid", `the id of one of the nodes (${cluster.nodes.map(({ id }) => id).join(", ")})`, myid);
     }
     if (heartbeatInterval * 2 > electionTimeout) {
+      // The error names the setting as the user did, who may have used its deprecated name.
       const field = "learningInterval" in values ? "learningInterval" : "heartbeatInterval";
       throw mustBe(
         field,
@@ -153,7 +167,7 @@ export function resolveNode(values: object): ResolvedNode {
 
     // Resolve the listeners: the node's own port, the HTTP server, and the port of etcd's API.
     const bind = { host: address.host, port: address.port, ...config.bind };
-    const http = httpOf(httpHost, httpPort, bind.host, given);
+    const http = httpOf(given, bind.host);
     const etcd = resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http });
     const etcdTls = config.etcdTls && etcdTlsOf(config.etcdTls, cluster.tls);
     checkEtcdLogin(given.etcdAllowPassword, etcdTls, cluster.secret !== undefined);
@@ -184,16 +198,8 @@ export function resolveNode(values: object): ResolvedNode {
   });
 }
 
-function httpOf(
-  host: string | undefined,
-  port: number | undefined,
-  bindHost: string,
-  {
-    allowUnauthenticated,
-    exposeMetrics,
-    etcdPort,
-  }: Pick<GivenNode, "allowUnauthenticated" | "exposeMetrics" | "etcdPort">,
-): ResolvedNode["http"] {
+function httpOf(given: GivenNode, bindHost: string): ResolvedNode["http"] {
+  const { httpHost: host, httpPort: port, allowUnauthenticated, exposeMetrics, etcdPort } = given;
   if (port === undefined) {
     if (host !== undefined) throw mustBe("httpPort", "a port number, because httpHost is given", undefined);
     if (exposeMetrics && etcdPort === undefined) {
@@ -212,10 +218,10 @@ function httpOf(
   return { host: host ?? "127.0.0.1", port };
 }
 
-/**
- * Returns a secret that is given inline or as a file. There are two kinds: the shared secret of the nodes, which is any
- * text, and the secret of one user, which has a form that `parseUserSecret` recognizes.
- */
+/** There are two kinds of secret: that of one user, which has a fixed form, and the shared one, which is any text. */
+const isUserSecret = (text: string): boolean => parseUserSecret(text) !== null;
+
+/** Returns a secret that is given inline or as a file. */
 function secretOf(
   name: "secret" | "previousSecret",
   value: ClusterConfig["secret"],
@@ -224,12 +230,14 @@ function secretOf(
   const found = textOf(name, value, file, decodeSecret);
   if (typeof found !== "string") return found;
 
+  const trimmed = found.trim();
+
   // An inline secret is trimmed only if it is a user's. A shared one keeps its exact bytes, because running nodes and
   // the secrets of their users depend on them.
-  if (file === undefined) return parseUserSecret(found.trim()) === null ? found : found.trim();
+  if (file === undefined) return isUserSecret(trimmed) ? trimmed : found;
 
   // A secret from a file is always trimmed. An empty file is allowed only for the previous secret, and means none.
-  if (found.trim() !== "") return found.trim();
+  if (trimmed !== "") return trimmed;
   if (name === "previousSecret") return undefined;
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
 }
@@ -242,5 +250,5 @@ function secretOf(
  */
 function decodeSecret(bytes: Buffer): string {
   const text = decodeText(bytes).trim();
-  return text === "" || parseUserSecret(text) !== null ? text : bytes.toString();
+  return text === "" || isUserSecret(text) ? text : bytes.toString();
 }

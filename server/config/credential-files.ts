@@ -27,13 +27,18 @@ export type CredentialSettings = Pick<NodeConfig, (typeof CREDENTIAL_SETTINGS)[n
 
 /** Picks the credentials from some settings. Paths become absolute, because the program may change its directory. */
 export function credentialsIn(settings: CredentialSettings): CredentialSettings {
-  // A setting whose name ends in "File" is a path. `tls` and `etcdTls` have such settings inside them.
-  const withAbsolutePaths = ([name, value]: [string, unknown]): [string, unknown] => {
-    if (name.endsWith("File") && typeof value === "string" && value !== "") return [name, resolve(expandHome(value))];
-    const isTls = (name === "tls" || name === "etcdTls") && typeof value === "object" && value !== null;
-    return [name, isTls ? Object.fromEntries(Object.entries(value).map(withAbsolutePaths)) : value];
-  };
-  return Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => withAbsolutePaths([name, settings[name]])));
+  const picked = CREDENTIAL_SETTINGS.map((name) => [name, withAbsolutePaths(name, settings[name])]);
+  return Object.fromEntries(picked) as CredentialSettings;
+}
+
+/** A setting whose name ends in "File" is a path. `tls` and `etcdTls` have such settings inside them. */
+function withAbsolutePaths(name: string, value: unknown): unknown {
+  if (name.endsWith("File") && typeof value === "string" && value !== "") return resolve(expandHome(value));
+
+  const isTls = (name === "tls" || name === "etcdTls") && typeof value === "object" && value !== null;
+  if (!isTls) return value;
+  const fields = Object.entries(value).map(([field, inner]) => [field, withAbsolutePaths(field, inner)]);
+  return Object.fromEntries(fields);
 }
 
 export function filesOf(tls: TlsConfig | undefined): string[] {

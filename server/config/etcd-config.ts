@@ -51,6 +51,12 @@ const NEED_THE_PORT = [
 
 export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
 
+/** Two listeners clash if they have the same port, and the same host or a wildcard. Port 0 picks a free one. */
+function clashes(a: Address, b: Address): boolean {
+  const isSamePort = a.port !== 0 && a.port === b.port;
+  return isSamePort && (a.host === b.host || isWildcard(a.host) || isWildcard(b.host));
+}
+
 /** Validates a URL as etcd advertises it: a scheme, a host and a port. */
 export const clientUrl: Check<string> = (value, field) => {
   const url = typeof value === "string" ? value.trim().replace(/\/$/, "") : "";
@@ -92,10 +98,8 @@ export function resolveEtcd(
   if (group === undefined) throw new ConfigError("groups", "etcdPort needs a key/value group; name one in groups");
   if (!groups.includes(group)) throw mustBe("etcdGroup", `one of the key/value groups (${groups.join(", ")})`, group);
 
-  // Two listeners clash if they have the same port, and the same host or a wildcard. Port 0 picks a free one.
   for (const [name, other] of Object.entries(others)) {
-    if (port === 0 || other?.port !== port) continue;
-    if (other.host !== host && !isWildcard(host) && !isWildcard(other.host)) continue;
+    if (other === undefined || !clashes({ host, port }, other)) continue;
     throw new ConfigError("etcdPort", `etcdPort ${port} is already used by ${name}; choose another port, such as 2379`);
   }
 

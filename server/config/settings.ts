@@ -76,12 +76,16 @@ export interface NodeAddress {
 }
 
 export const nodeId = integer(0, MAX_SERVER_ID);
-/** As text, a node's own id may also be the host name of a StatefulSet's pod, which ends in the pod's ordinal. */
-const ownId: Check<number> = Object.assign((value: unknown, field: string): number => nodeId(value, field), nodeId, {
-  // For example, "kvraft-2" and "kvraft-2.kvraft.default.svc" both give "2". Any other text is parsed as it is.
-  fromText: (text: string): unknown =>
-    nodeId.fromText!(/^[a-z][a-z0-9-]*-(?<id>\d+)(?:\.[a-z][a-z0-9.-]*)?$/i.exec(text.trim())?.groups?.id ?? text),
-});
+/** Matches the host name of a StatefulSet's pod, such as "kvraft-2" or "kvraft-2.kvraft.default.svc". */
+const POD_NAME = /^[a-z][a-z0-9-]*-(?<ordinal>\d+)(?:\.[a-z][a-z0-9.-]*)?$/i;
+
+/** Parses a node's own id. The name of a pod stands for its ordinal. */
+function ownIdFrom(text: string): unknown {
+  const ordinal = POD_NAME.exec(text.trim())?.groups?.ordinal;
+  return nodeId.fromText!(ordinal ?? text);
+}
+
+const ownId: Check<number> = Object.assign(integer(0, MAX_SERVER_ID), { fromText: ownIdFrom });
 const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: portNumber });
 const addressList = listOf(address, "{id, host, port}");
 

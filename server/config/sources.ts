@@ -1,5 +1,8 @@
 // Reads settings from their three sources, and merges them: a JSON configuration file, `KVRAFT_*` environment
 // variables, and command-line flags. config.ts then checks the result as a whole.
+//
+// `sourcesOf` lists each setting of a table with its spelling in the three sources: its `path` in the file, such as
+// "tls.caFile", its `variable` and its `flag`.
 
 import { dirname, resolve } from "node:path";
 
@@ -13,7 +16,7 @@ import {
   withDeprecatedNames,
 } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
-import type { Settings } from "../../runtime/index.js";
+import type { Settings, SettingSource } from "../../runtime/index.js";
 import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
 import { ConfigError, configured } from "./error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
@@ -70,9 +73,11 @@ export function readJsonFile(path: string, what: string, example: string): RawCo
   if (first !== undefined) {
     const at = positionOf(first.offset, content);
     const problem = printParseErrorCode(first.error);
-    const words = problem.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
     const hint = yamlHint(content, example) ?? hintsByErrorCode(example)[problem] ?? "";
-    throw new ConfigError("config", `${path} is not JSON (with comments) at ${at}: ${words}${hint}`);
+    throw new ConfigError(
+      "config",
+      `${path} is not JSON (with comments) at ${at}: ${camelCaseToWords(problem)}${hint}`,
+    );
   }
 
   rejectDuplicateKeys(path, content);
@@ -87,6 +92,11 @@ export function withoutSchema(values: object): object {
   if (typeof values !== "object" || values === null || !("$schema" in values)) return values;
   const { $schema: _, ...settings } = values;
   return settings;
+}
+
+/** Turns "InvalidSymbol" into "invalid symbol". */
+function camelCaseToWords(name: string): string {
+  return name.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
 }
 
 function positionOf(offset: number, content: string): string {
@@ -121,7 +131,9 @@ function withAbsolutePaths(values: RawConfig, folder: string): RawConfig {
   const result = { ...values };
   for (const { path, setting } of sourcesOf(nodeSettings)) {
     const value = valueAt(result, path);
-    if (setting.argument === "<path>" && typeof value === "string" && value !== "") {
+    // The placeholder for --help is the only record of which settings name a file or a directory.
+    const isFileName = setting.argument === "<path>";
+    if (isFileName && typeof value === "string" && value !== "") {
       put(result, path, resolve(folder, expandHome(value, folder)));
     }
   }
@@ -170,22 +182,29 @@ export function unknownVariables(environment: Environment): UnknownVariable[] {
     // `kvraft lock` passes KVRAFT_TOKEN to its command.
     if (name === undefined || variable === "KVRAFT_TOKEN" || isServiceLink(variable, environment)) return [];
 
-    // kvraft reads only the upper-case spelling, with the exact prefix. On Windows, which ignores the letter case of
-    // variables, that look-up also finds a variable in lower case.
-    const isFoundInUpperCase =
-      variable.toUpperCase() === PREFIX + name.toUpperCase() && variable.toUpperCase() in environment;
-    if (isFoundInUpperCase && names.includes(name.toUpperCase())) return [];
+    // kvraft looks up only the upper-case spelling. Windows ignores the letter case of variables, so there `in` also
+    // finds a variable in lower case, which then has its effect.
+    const spelling = PREFIX + name.toUpperCase();
+    const isRead = variable.toUpperCase() === spelling && spelling in environment;
+    if (isRead && names.includes(name.toUpperCase())) return [];
 
-    // Suggest a name that differs only in separators and letter case, or else the most similar one.
-    const hasSameLetters = (each: string): boolean =>
-      each.replaceAll("_", "") === name.toUpperCase().replace(/[-_]/g, "");
-    const similarName = names.find(hasSameLetters) ?? nearest(name, names);
+    const similarName = mostSimilar(name, names);
     const meant = similarName && PREFIX + similarName;
-
-    const suggestion = meant === undefined ? "" : `; did you mean ${meant}?`;
-    const hint = name === "GROUP" ? "; give a client --group, and a node KVRAFT_GROUPS" : suggestion;
+    const hint = hintFor(name, meant);
     return [{ variable, meant, message: `${variable} is in the environment, but there is no such setting${hint}` }];
   });
+}
+
+/** Returns the one of `names` that differs only in separators and letter case, or else the nearest one. */
+function mostSimilar(name: string, names: readonly string[]): string | undefined {
+  const letters = name.toUpperCase().replace(/[-_]/g, "");
+  return names.find((each) => each.replaceAll("_", "") === letters) ?? nearest(name, names);
+}
+
+function hintFor(name: string, meant: string | undefined): string {
+  // KVRAFT_GROUP may be meant for a client's flag --group, which has no variable, or for a node's setting `groups`.
+  if (name === "GROUP") return "; give a client --group, and a node KVRAFT_GROUPS";
+  return meant === undefined ? "" : `; did you mean ${meant}?`;
 }
 
 /**
@@ -201,33 +220,53 @@ export function combine(
   const { file = {}, environment = {}, flags = {} } = sources;
   // The file is checked against all settings of a node, because a client may use a node's file. `settings` only says
   // which variables and flags are read.
-  const inFile = configured(() => someOf(withDeprecatedNames(nodeSettings))(file, ""));
-  const config = configured(() => toCurrentNames(nodeSettings, inFile));
+  const checkFile = someOf(withDeprecatedNames(nodeSettings));
+  // `configured` turns a validator's error into a ConfigError.
+  const config = configured(() => toCurrentNames(nodeSettings, checkFile(file, /* enclosing field */ "")));
 
-  // Apply the variables, and then the flags. `names` has a setting's spelling in each source, such as `KVRAFT_MYID`
-  // under "variable" and `--myid` under "flag".
-  const all = sourcesOf(withDeprecatedNames(settings));
-  for (const source of ["variable", "flag"] as const) {
-    const given: Record<string, unknown> = {};
-    for (const { path, setting, ...names } of all) {
-      // An empty variable counts as not set. A setting without a help text has neither a variable nor a flag.
-      const text = source === "flag" ? flags[path] : environment[names.variable] || undefined;
-      if (text === undefined || setting.help === "") continue;
-      if (source === "variable" && isServiceLink(names.variable, environment)) continue;
-      given[path] = configured(() => readText(setting, text, path), `${names[source]}: `);
-    }
-
-    const spellingOf = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
-    for (const [path, value] of Object.entries(configured(() => toCurrentNames(settings, given, spellingOf)))) {
-      // A secret from a later source replaces an earlier one, whether each is given inline or as a file.
-      for (const name of ["secret", "previousSecret"]) {
-        if (path === name) delete config[`${name}File`];
-        if (path === `${name}File`) delete config[name];
-      }
-      put(config, path, value);
-    }
-  }
+  const fromVariables = parseSource(settings, "variable", ({ variable }) => variableText(variable, environment));
+  override(config, fromVariables);
+  const fromFlags = parseSource(settings, "flag", ({ path }) => flags[path]);
+  override(config, fromFlags);
   return config;
+}
+
+/** Returns a variable's text, or undefined if it is not set, is empty, or is one of those that Kubernetes sets. */
+function variableText(variable: string, environment: Environment): string | undefined {
+  const text = environment[variable];
+  return !text || isServiceLink(variable, environment) ? undefined : text;
+}
+
+/** Parses the variables or the flags. Returns the values by the current path of each setting. @throws ConfigError */
+function parseSource(
+  settings: Settings,
+  source: "variable" | "flag",
+  textOf: (spellings: SettingSource) => string | undefined,
+): RawConfig {
+  const all = sourcesOf(withDeprecatedNames(settings));
+  const given: Record<string, unknown> = {};
+  for (const spellings of all) {
+    const { path, setting } = spellings;
+    const text = textOf(spellings);
+    // A setting without a help text has neither a variable nor a flag.
+    if (text === undefined || setting.help === "") continue;
+    given[path] = configured(() => readText(setting, text, path), `${spellings[source]}: `);
+  }
+
+  const spellingOf = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
+  return configured(() => toCurrentNames(settings, given, spellingOf));
+}
+
+/** Puts the values of a later source into `config`. */
+function override(config: Record<string, unknown>, values: RawConfig): void {
+  for (const [path, value] of Object.entries(values)) {
+    // A secret from a later source replaces an earlier one, whether each is given inline or as a file.
+    for (const name of ["secret", "previousSecret"]) {
+      if (path === name) delete config[`${name}File`];
+      if (path === `${name}File`) delete config[name];
+    }
+    put(config, path, value);
+  }
 }
 
 /** Picks the settings that clients need, so that a client can use a node's configuration file. */

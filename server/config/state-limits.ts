@@ -3,10 +3,12 @@
 // There are two budgets: the memory that the node may use, and V8's heap, which has a limit of its own. Of each, a
 // reserve is set aside, and the rest is divided equally among the groups. A group uses its two shares as follows:
 //
-//   share of the memory   2/5   the state, which is its keys and values (`stateBytes`)
-//   share of the heap     1/3   the part of the state that lies on the heap (`heapBytes` in the limits)
-//                         1/16  the history of changes (`historyBytes`)
+//   share of the memory   2/5   the state, which is its keys and values
+//   share of the heap     1/3   the part of the state that lies on the heap
+//                         1/16  the history of changes
 //                         1/16  the objects of the log's entries, whose bytes lie outside the heap
+//
+// The first three rows become the `stateBytes`, `heapBytes` and `historyBytes` of the group's `StateLimits`.
 //
 // The state gets less than half of the memory because keys and history may be there twice: a copy-on-write snapshot in
 // progress retains what has been overwritten since it began.
@@ -25,17 +27,20 @@ type Config = Pick<
 type MemorySizes = Pick<Runtime, "heapBytes" | "memoryBytes">;
 
 /** The heap that is reserved for code, connections and requests in flight. */
-const RESERVED_BYTES = 32 << 20;
+const RESERVED_HEAP_BYTES = 32 << 20;
 /** The memory that is reserved for those, and for Node.js itself. */
 const RESERVED_MEMORY_BYTES = 128 << 20;
-const MEMORY_FRACTION = 2 / 5;
+
+// The fractions of a group's shares, as in the table above.
+const STATE_OF_MEMORY = 2 / 5;
+const STATE_OF_HEAP = 1 / 3;
+const HISTORY_OF_HEAP = 1 / 16;
+const LOG_OF_HEAP = 1 / 16;
 /**
  * A node without a disk also holds its log and up to two snapshots in memory, which makes about six times its state.
  */
-const DISKLESS_FRACTION = 1 / 8;
-const STATE_FRACTION = 1 / 3;
-const HISTORY_FRACTION = 1 / 16;
-const LOG_FRACTION = 1 / 16;
+const DISKLESS_STATE_OF_MEMORY = 1 / 8;
+
 /** An estimate of the heap that the objects of one log entry take. */
 const ENTRY_HEAP_BYTES = 256;
 /** An estimate of the smallest entry's size in the log. */
@@ -53,7 +58,7 @@ export function memoryOf(
 
 /** Returns one group's share of V8's heap. However small the heap is, the reserve leaves the groups a quarter of it. */
 function heapShareOf({ groups }: Config, { heapBytes = Infinity }: MemorySizes): number {
-  return Math.max(heapBytes - RESERVED_BYTES, heapBytes / 4) / Math.max(1, groups.length);
+  return Math.max(heapBytes - RESERVED_HEAP_BYTES, heapBytes / 4) / Math.max(1, groups.length);
 }
 
 /** Returns one group's share of the memory that the node may use. The reserve leaves the groups at least half. */
@@ -63,22 +68,25 @@ function memoryShareOf({ groups, maxMemoryBytes }: Config, { memoryBytes = Infin
 }
 
 /**
- * Returns the bytes of state that a group's share of the memory holds. A node with a disk gets `MEMORY_FRACTION` of the
- * share. A node without one gets `DISKLESS_FRACTION` or `heapLimit` (the limit on the state in the heap), whichever is
- * larger, but never more than a node with a disk.
+ * Returns the bytes of state that a group's share of the memory holds. `limitByHeap` is the limit that follows from its
+ * share of the heap.
  */
-function stateByMemory(config: Config, sizes: MemorySizes, heapLimit: number): number {
+function stateByMemory(config: Config, sizes: MemorySizes, limitByHeap: number): number {
   const share = memoryShareOf(config, sizes);
-  if (config.enableDataPersistence !== false) return share * MEMORY_FRACTION;
-  return Math.min(share * MEMORY_FRACTION, Math.max(share * DISKLESS_FRACTION, heapLimit));
+  const withDisk = share * STATE_OF_MEMORY;
+  if (config.enableDataPersistence !== false) return withDisk;
+
+  // Programs rely on storing as much as the heap's limit admits, so the lack of a disk does not lower it below that.
+  const withoutDisk = Math.max(share * DISKLESS_STATE_OF_MEMORY, limitByHeap);
+  return Math.min(withDisk, withoutDisk);
 }
 
 /**
  * Returns the bytes of state that a group on a node without a disk can have, with room for its log and snapshots. The
- * default limit may be higher (see `stateByMemory`), so ../monitoring/diskless-memory.ts watches for the difference.
+ * default limit may be higher (see `stateByMemory`), so the node warns when a group grows beyond this size.
  */
 export function disklessStateOf(config: Config, sizes: MemorySizes): number {
-  return Math.floor(memoryShareOf(config, sizes) * DISKLESS_FRACTION);
+  return Math.floor(memoryShareOf(config, sizes) * DISKLESS_STATE_OF_MEMORY);
 }
 
 /**
@@ -87,9 +95,11 @@ export function disklessStateOf(config: Config, sizes: MemorySizes): number {
  * than the node's heap does, it gets more, up to the whole memory.
  */
 export function partOfMemory({ heapBytes = 0, memoryBytes }: MemorySizes, parts: number): number | undefined {
+  if (!memoryBytes) return memoryBytes;
   // With this much memory, the state's fraction of the memory equals its fraction of the heap.
-  const memoryToMatchHeap = (heapBytes * STATE_FRACTION) / MEMORY_FRACTION + RESERVED_MEMORY_BYTES;
-  return memoryBytes && Math.ceil(Math.min(memoryBytes, Math.max(memoryBytes / parts, memoryToMatchHeap)));
+  const memoryToMatchHeap = (heapBytes * STATE_OF_HEAP) / STATE_OF_MEMORY + RESERVED_MEMORY_BYTES;
+  const wanted = Math.max(memoryBytes / parts, memoryToMatchHeap);
+  return Math.ceil(Math.min(memoryBytes, wanted));
 }
 
 /**
@@ -101,15 +111,16 @@ export function partOfMemory({ heapBytes = 0, memoryBytes }: MemorySizes, parts:
 export function stateLimitsOf(config: Config, sizes: MemorySizes): StateLimits {
   const { maxValueBytes: valueBytes, maxStateBytes, maxKeys: keys = Infinity, maxHistoryBytes } = config;
   const share = heapShareOf(config, sizes);
-  const historyShare = Math.floor(share * HISTORY_FRACTION);
-  const historyBytes =
-    maxHistoryBytes === DEFAULT_HISTORY_BYTES ? Math.min(maxHistoryBytes, historyShare) : maxHistoryBytes;
+  const historyShare = Math.floor(share * HISTORY_OF_HEAP);
+  // An unset `maxHistoryBytes` has been replaced by its default already. Only the default shrinks to fit the heap.
+  const isDefaultHistory = maxHistoryBytes === DEFAULT_HISTORY_BYTES;
+  const historyBytes = isDefaultHistory ? Math.min(maxHistoryBytes, historyShare) : maxHistoryBytes;
 
-  // If `maxHistoryBytes` exceeds the history's share of the heap, the excess comes out of the state's share, up to 75%
-  // of it.
-  const stateShare = share * STATE_FRACTION;
-  const stateShareAfterHistory = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
-  const limitByHeap = Math.floor(stateShareAfterHistory);
+  // A history beyond its share takes from the state's share, of which at least a quarter remains.
+  const stateShare = share * STATE_OF_HEAP;
+  const excessHistory = Math.max(0, historyBytes - historyShare);
+  const minStateShare = stateShare / 4;
+  const limitByHeap = Math.floor(Math.max(stateShare - excessHistory, minStateShare));
   const limitByMemory = Math.floor(stateByMemory(config, sizes, limitByHeap));
 
   if (maxStateBytes !== undefined || limitByMemory === Infinity) {
@@ -118,32 +129,31 @@ export function stateLimitsOf(config: Config, sizes: MemorySizes): StateLimits {
   return { valueBytes, stateBytes: limitByMemory, keys, historyBytes, heapBytes: limitByHeap };
 }
 
-/** `withRoomForUncounted` changes a limit only in steps of this fraction, because each change is a log entry. */
-const LIMIT_STEP = 1 / 32;
-/** For the same reason, it leaves the limit alone until the store is this full. */
-const MIN_FULLNESS = 1 / 8;
-
 /**
- * Lowers the default limit on a store's size, to make room for memory that the size does not count. Long text values
- * can take more memory than `bytes` counts for them, and `uncountedBytes` is that excess. `bytes` cannot include it,
- * because all replicas must agree on `bytes`. For example, if a quarter of the store's memory is uncounted, the limit
- * falls by a quarter.
+ * Lowers the default limit on a store's size, to make room for memory that the size does not count. `uncountedBytes` is
+ * the memory of the objects around long text values. It may differ between replicas, so it cannot be part of `bytes`,
+ * on which they must agree. For example, if a quarter of the store's memory is uncounted, the limit falls by a quarter.
  */
 export function withRoomForUncounted(
   limits: StateLimits,
   { bytes, uncountedBytes = 0 }: Pick<KVServerStatus, "bytes" | "uncountedBytes">,
 ): StateLimits {
+  // Each change of a limit is a log entry. So the limit changes only in steps, and only once the store is this full.
+  const step = 1 / 32;
+  const minFullness = 1 / 8;
+
   // `stateLimitsOf` sets `heapBytes` only if it has derived `stateBytes` from the memory.
   const isDefault = limits.heapBytes !== undefined;
-  if (!isDefault || bytes < MIN_FULLNESS * limits.stateBytes) return limits;
-  const countedFraction = Math.round(bytes / (bytes + uncountedBytes) / LIMIT_STEP) * LIMIT_STEP;
+  if (!isDefault || bytes < minFullness * limits.stateBytes) return limits;
+  const countedFraction = Math.round(bytes / (bytes + uncountedBytes) / step) * step;
   return { ...limits, stateBytes: Math.floor(limits.stateBytes * countedFraction) };
 }
 
 /**
- * Returns the memory budget of a group that keeps its history until it is compacted, as etcd's API does. Such a history
- * may outgrow `historyBytes`, and then uses the room that the keys leave free within the limits on the state. The
- * budget is the default of those limits: `maxStateBytes` can lower it, but not raise it.
+ * Returns the memory that a group's keys and history may take together, if it keeps its history until it is compacted,
+ * as etcd's API does. Such a history may outgrow `historyBytes`, and use what the keys leave free.
+ *
+ * The result is the default limits on the state. A `maxStateBytes` can lower it, but not raise it.
  */
 export function historyBudgetOf(
   config: Config,
@@ -157,7 +167,7 @@ export function historyBudgetOf(
   return { bytes: Math.min(stateBytes, config.maxStateBytes ?? Infinity), heapBytes, historyBytes };
 }
 
-/** How much state and history all groups of a node together may have. */
+/** How much state and history one group may have, or all groups of a node together. */
 export interface MemoryCapacity {
   readonly stateBytes: number;
   /** The part of the state that may lie on V8's heap. */
@@ -165,30 +175,33 @@ export interface MemoryCapacity {
   readonly historyBytes: number;
 }
 
-/** Returns the node's capacity. A configured `maxStateBytes` counts only as far as the memory and the heap go. */
-export function memoryCapacityOf(config: Config, sizes: MemorySizes): MemoryCapacity {
+/** Returns a group's limits. A configured `maxStateBytes` counts only as far as the group's shares go. */
+function limitsWithinShares(config: Config, sizes: MemorySizes): MemoryCapacity {
   const { stateBytes, heapBytes = stateBytes, historyBytes = 0 } = stateLimitsOf(config, sizes);
-  const count = Math.max(1, config.groups.length);
   return {
-    stateBytes: count * Math.floor(Math.min(stateBytes, memoryShareOf(config, sizes))),
-    heapBytes: count * Math.floor(Math.min(heapBytes, heapShareOf(config, sizes))),
-    historyBytes: count * historyBytes,
+    stateBytes: Math.floor(Math.min(stateBytes, memoryShareOf(config, sizes))),
+    heapBytes: Math.floor(Math.min(heapBytes, heapShareOf(config, sizes))),
+    historyBytes,
   };
+}
+
+/** Returns how much all groups of the node together may hold under its settings. */
+export function memoryCapacityOf(config: Config, sizes: MemorySizes): MemoryCapacity {
+  const { stateBytes, heapBytes, historyBytes } = limitsWithinShares(config, sizes);
+  const count = Math.max(1, config.groups.length);
+  return { stateBytes: count * stateBytes, heapBytes: count * heapBytes, historyBytes: count * historyBytes };
 }
 
 /**
  * Returns how much of one group the node's own memory can hold: the default limits, or more if `maxStateBytes` says so.
  */
 export function groupCapacityOf(config: Config, sizes: MemorySizes): MemoryCapacity {
-  const given = memoryCapacityOf(config, sizes);
-  const byDefault = memoryCapacityOf({ ...config, maxStateBytes: undefined }, sizes);
-  // Both are totals over all groups of the node, so divide them to get one group's part.
-  const perGroup = (limit: keyof MemoryCapacity): number =>
-    Math.max(given[limit], byDefault[limit]) / Math.max(1, config.groups.length);
+  const given = limitsWithinShares(config, sizes);
+  const byDefault = limitsWithinShares({ ...config, maxStateBytes: undefined }, sizes);
   return {
-    stateBytes: perGroup("stateBytes"),
-    heapBytes: perGroup("heapBytes"),
-    historyBytes: perGroup("historyBytes"),
+    stateBytes: Math.max(given.stateBytes, byDefault.stateBytes),
+    heapBytes: Math.max(given.heapBytes, byDefault.heapBytes),
+    historyBytes: Math.max(given.historyBytes, byDefault.historyBytes),
   };
 }
 
@@ -201,6 +214,6 @@ export interface LogLimits {
 
 /** Returns the limits that keep each group's log within its share of the heap. */
 export function logLimitsOf(config: Config, sizes: MemorySizes): LogLimits {
-  const maxLogEntries = Math.ceil((heapShareOf(config, sizes) * LOG_FRACTION) / ENTRY_HEAP_BYTES);
+  const maxLogEntries = Math.ceil((heapShareOf(config, sizes) * LOG_OF_HEAP) / ENTRY_HEAP_BYTES);
   return { maxLogEntries, keptLogBytes: Math.min(KEPT_LOG_BYTES, maxLogEntries * MIN_ENTRY_BYTES) };
 }

@@ -33,7 +33,9 @@ export function loadTls(name: TlsSetting, given: TlsConfig, defaultCa?: string):
     if (content === undefined) throw mustBe(`${name}.${part}File`, "the path of a PEM file", undefined);
     return content;
   };
-  const { ca, cert, key } = { ca: read("ca", defaultCa), cert: read("cert"), key: read("key") };
+  const ca = read("ca", defaultCa);
+  const cert = read("cert");
+  const key = read("key");
 
   if (namesAuthority(given)) {
     if (!/-----BEGIN [A-Z ]*CERTIFICATE-----/.test(ca)) throw invalid(name, "ca", "must hold certificates in PEM form");
@@ -48,11 +50,9 @@ export function loadTls(name: TlsSetting, given: TlsConfig, defaultCa?: string):
 /** Reads `etcdTls`. `mainTls` is the `tls` of the node's own port. @throws naming the field. */
 export function etcdTlsOf(given: TlsConfig, mainTls: ResolvedTls | undefined): ResolvedEtcdTls {
   const hasOwnAuthority = namesAuthority(given);
-  const tls = {
-    ...loadTls("etcdTls", given, mainTls?.ca ?? ""),
-    hasOwnAuthority,
-    trustsIntermediates: hasOwnAuthority,
-  };
+  const loaded = loadTls("etcdTls", given, mainTls?.ca ?? "");
+  // The nodes' authority is used as on their own port. Only an authority for etcd's clients follows etcd's rule.
+  const tls = { ...loaded, hasOwnAuthority, trustsIntermediates: hasOwnAuthority };
   if (hasOwnAuthority) checkSeparate(tls, mainTls);
   return tls;
 }
@@ -107,9 +107,10 @@ export function checkRenewal(name: TlsSetting, before: TransportTls | undefined,
 /** Counts the certificates that begin in PEM text, including one that is cut off in its first line. */
 function countCertificateStarts(pem: string): number {
   const whole = pem.match(/-----BEGIN [A-Z\d ]*CERTIFICATE-----/g)?.length ?? 0;
-  const last = pem.slice(pem.lastIndexOf("\n") + 1).trim();
-  // The text below lacks the last dash, so that it matches only a cut-off line. `whole` has counted a complete one.
-  return last !== "" && "-----BEGIN CERTIFICATE----".startsWith(last) ? whole + 1 : whole;
+  const firstLine = "-----BEGIN CERTIFICATE-----";
+  const lastLine = pem.slice(pem.lastIndexOf("\n") + 1).trim();
+  const isCutOff = lastLine !== "" && lastLine !== firstLine && firstLine.startsWith(lastLine);
+  return isCutOff ? whole + 1 : whole;
 }
 
 /**

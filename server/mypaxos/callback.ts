@@ -168,39 +168,40 @@ type OldEntry =
   | readonly [batch: 1, session: number, token: number, seq: number, items: readonly Uint8Array[]]
   | readonly [end: 2, session: number, token: number];
 
-// The positions of the fields in these tuples. The labels above exist only in the type, so code cannot index by them.
-const OldOpenEntryAt = { token: 1 } as const;
-const OldBatchEntryAt = { session: 1, token: 2, seq: 3, items: 4 } as const;
-const OldEndEntryAt = { session: 1, token: 2 } as const;
+/** The first field of each `OldEntry`. */
+const OldKind = { open: 0, batch: 1, end: 2 } as const;
 
 /** A client session in a snapshot of version 0.1, with its last sequence number and its cached results. */
 type OldRow = readonly [id: number, token: number, lastSeq: number, ...answers: Uint8Array[]];
 
-/** Today an entry that opens a session includes the limit on sessions. One of version 0.1 does not, and gets this. */
+/**
+ * An entry that opens a session includes the limit on sessions. An entry of version 0.1 lacks it, and gets this one.
+ */
 const OLD_MAX_SESSIONS = 10_000;
 /**
  * Converts a numeric session token of version 0.1 to a string. New requests never carry one, but log replay compares
  * them.
  */
-const tokenOf = String as (token: number) => string;
+const tokenOf = (token: number): string => String(token);
 
 /** Reads a group's data from version 0.1. Each of its numbered batches becomes one command with several items. */
 export const oldFormat: OldFormat<Command> = {
   entry: (written) => {
     const entry = written as OldEntry;
     switch (entry[0]) {
-      case 0:
-        return [EntryKind.open, tokenOf(entry[OldOpenEntryAt.token]), OLD_MAX_SESSIONS];
-      case 1:
-        return [
-          EntryKind.batch,
-          entry[OldBatchEntryAt.session],
-          tokenOf(entry[OldBatchEntryAt.token]),
-          entry[OldBatchEntryAt.seq],
-          [entry[OldBatchEntryAt.items]],
-        ];
-      case 2:
-        return [EntryKind.end, entry[OldEndEntryAt.session], tokenOf(entry[OldEndEntryAt.token])];
+      case OldKind.open: {
+        const [, token] = entry;
+        return [EntryKind.open, tokenOf(token), OLD_MAX_SESSIONS];
+      }
+      case OldKind.batch: {
+        const [, session, token, seq, items] = entry;
+        const commands = [items];
+        return [EntryKind.batch, session, tokenOf(token), seq, commands];
+      }
+      case OldKind.end: {
+        const [, session, token] = entry;
+        return [EntryKind.end, session, tokenOf(token)];
+      }
       default:
         throw new InvariantError("the log holds an entry that version 0.1 did not write");
     }

@@ -190,7 +190,7 @@ export class PaxosClient implements AsyncDisposable {
     if (this.#closing !== undefined) throw alreadyClosedError();
     if (this.#nodes.size === 0) throw new NoAddressError();
     // An empty batch has an empty list of results, and needs no request.
-    if (!isBytes(command) && command.length === 0) return command;
+    if (!isBytes(command) && command.length === 0) return [];
     try {
       return await this.#senderOf(group).submit(command, options);
     } catch (error) {
@@ -228,8 +228,8 @@ export class PaxosClient implements AsyncDisposable {
     const reply = await groupEnd(end, NODE_GROUP).call<AdminReply>(`${NODE_SERVICE}.Status`, []);
     if (!reply?.ok || this.#closing !== undefined) return;
     for (const { id, address } of reply.status.peers) {
-      const colon = address.lastIndexOf(":");
-      this.#addNode(address.slice(0, colon).replace(/^\[|\]$/g, ""), Number(address.slice(colon + 1)), id);
+      const { host, port } = splitAddress(address);
+      this.#addNode(host, port, id);
     }
     this.#onNodesChanged();
   }
@@ -270,6 +270,13 @@ export class PaxosClient implements AsyncDisposable {
 const PLACEHOLDER_NODE: NodeAddress = { id: 1, host: "127.0.0.1", port: 1 };
 
 const keyOf = (host: string, port: number): string => `${host}:${port}`;
+
+/** Splits "host:port" or "[IPv6 address]:port". */
+function splitAddress(address: string): { host: string; port: number } {
+  const colon = address.lastIndexOf(":");
+  const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
+  return { host, port: Number(address.slice(colon + 1)) };
+}
 
 function copyOfItem(item: unknown): Uint8Array {
   if (typeof item === "string") return Uint8Array.from(Buffer.from(item));

@@ -34,6 +34,10 @@ export interface PaxosNodeEvents {
   failure: [error: Error, group: number];
 }
 
+/** `isOpen` lets clients in other processes call the group. `old` reads the data that version 0.1 wrote. */
+const GROUP_SETTINGS = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
+const WITHOUT_SNAPSHOTS = { ...GROUP_SETTINGS, maxRaftState: -1 };
+
 /**
  * One node of a cluster with several groups. Each group is an independent log with its own callback, and all share one
  * process and port. Close the node, or the process does not exit.
@@ -54,17 +58,7 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
     super();
     checkIsOptions("PaxosNode", options);
 
-    // Reject a setting that belongs in `config` but was passed in `options`, because `config` would silently override
-    // it. The same value in both is harmless. All other options are validated when the node starts.
-    for (const name of Object.keys(paxosSettings)) {
-      const value: unknown = Reflect.get(options, name);
-      const isHarmless = value === undefined || value === Reflect.get(Object(config), name);
-      if (isHarmless) continue;
-      throw new ConfigError(
-        name,
-        `${name} is not an option of PaxosNode; put it in the configuration, the first argument`,
-      );
-    }
+    rejectMisplacedSettings(config, options);
 
     const { groups = {}, ...rest } = options;
     this.#settings = resolvePaxosConfig(config);
@@ -103,21 +97,21 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   }
 
   async #start(): Promise<KvNode> {
-    const byGroupName = <T>(toValue: (machine: CallbackMachine) => T): Record<string, T> =>
-      Object.fromEntries(Array.from(this.#machines, ([id, machine]) => [groupName(id), toValue(machine)]));
-    // `isOpen` lets clients in other processes call the group. `old` reads the data that version 0.1 wrote.
-    const withSnapshots = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
+    const stateMachines: Record<string, CallbackMachine> = {};
+    const groupSettings: Record<string, typeof GROUP_SETTINGS> = {};
+    for (const [id, machine] of this.#machines) {
+      stateMachines[groupName(id)] = machine;
+      groupSettings[groupName(id)] = machine.hasSnapshots ? GROUP_SETTINGS : WITHOUT_SNAPSHOTS;
+    }
+
     const node = makeNode({
       engine: "paxos",
       ...this.#options,
       ...this.#settings,
       // `groups` names the key/value groups, and this node has none. Each of `stateMachines` makes a group of its own.
       groups: [],
-      stateMachines: byGroupName((machine) => machine),
-      // A `maxRaftState` of -1 turns snapshots off.
-      groupSettings: byGroupName(({ hasSnapshots }) =>
-        hasSnapshots ? withSnapshots : { ...withSnapshots, maxRaftState: -1 },
-      ),
+      stateMachines,
+      groupSettings,
     });
 
     node.on("error", (error, group) => this.emit("failure", error, groupIdOf(group)));
@@ -162,20 +156,40 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   }
 }
 
+/**
+ * Rejects a setting that belongs in `config` but was passed in `options`, because `config` would silently override it.
+ * The same value in both is harmless. All other options are validated when the node starts.
+ */
+function rejectMisplacedSettings(config: string | PaxosConfig, options: PaxosNodeOptions): void {
+  for (const name of Object.keys(paxosSettings)) {
+    const inOptions: unknown = Reflect.get(options, name);
+    if (inOptions === undefined) continue;
+    // If `config` is a path, this finds nothing, because the file has not been read yet.
+    const inConfig: unknown = Reflect.get(Object(config), name);
+    if (inOptions === inConfig) continue;
+    throw new ConfigError(
+      name,
+      `${name} is not an option of PaxosNode; put it in the configuration, the first argument`,
+    );
+  }
+}
+
+const isAsync = (code: unknown): boolean => (code as object).constructor.name === "AsyncFunction";
+
 function checkCallback(id: number, callback: unknown): void {
   const methods = typeof callback === "object" && callback !== null ? (callback as Record<string, unknown>) : {};
   const isStateMachine = ["apply", "snapshot", "restore"].every((name) => typeof methods[name] === "function");
   if (typeof callback !== "function" && !isStateMachine) {
     throw new InvalidArgumentError(`group ${id} needs a function (bytes) => result, or { apply, snapshot, restore }`);
   }
-  const functions = (
-    isStateMachine ? [methods["apply"], methods["snapshot"], methods["restore"]] : [callback]
-  ) as object[];
-  if (functions.every((each) => each.constructor.name !== "AsyncFunction")) return;
-  throw new InvalidArgumentError(
-    `the callback of group ${id} must be synchronous: items are applied one after the other, and each result must be ` +
-      `there before the next one`,
-  );
+
+  const functions = isStateMachine ? [methods["apply"], methods["snapshot"], methods["restore"]] : [callback];
+  if (functions.some(isAsync)) {
+    throw new InvalidArgumentError(
+      `the callback of group ${id} must be synchronous: items are applied one after the other, and each result must be ` +
+        `there before the next one`,
+    );
+  }
 }
 
 /** Creates a node and starts it. @throws the errors of the `PaxosNode` constructor and of `start`. */
