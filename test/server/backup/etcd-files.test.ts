@@ -7,6 +7,7 @@ import { gzipSync } from "node:zlib";
 
 import { expect, test } from "vitest";
 
+import { HintedBytes } from "../../../server/backup/source.js";
 import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
 import { fileOf, message, Model } from "../../etcd/snapshot/files.js";
 import { kvraft } from "../../harness/process/command-line.js";
@@ -181,4 +182,16 @@ test("a restore without keepRevisions, as its warning advises, repeats no revisi
     value: "2",
     version: expect.toSatisfy((revision) => revision > 1e9),
   });
+});
+
+test("the progress of writing rises through all nodes", async () => {
+  const fractions: number[] = [];
+  const onProgress = (pass: string, fraction: number) => void (pass === "writing" && fractions.push(fraction));
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield fileOf(small());
+  }
+  await restore(new HintedBytes(chunks(), { onProgress }), { dataDir: scratch(), nodes: "a:1,b:1,c:1" });
+  expect(fractions).toEqual(fractions.toSorted((a, b) => a - b));
+  expect(fractions[0]).toBeLessThanOrEqual(1 / 3);
+  expect(fractions.at(-1)).toBeGreaterThanOrEqual(2 / 3);
 });

@@ -124,3 +124,29 @@ test("a progress bar fits its terminal, limits its redraws, and is silent elsewh
   const lines = [`${"─".repeat(24)} a lo`, `${"━".repeat(12)}${"─".repeat(12)} a lo`, ""];
   expect(written).toEqual(lines.map((line) => `\r\u001b[K${line}`));
 });
+
+test.each([
+  ["header group snapshot snapshot entries entries", true],
+  ["header group entries", true],
+  ["sharded group header group", true],
+  ["group", false],
+  ["snapshot", false],
+  ["entries", false],
+  ["header snapshot", false],
+  ["header entries", false],
+  ["header group entries snapshot", false],
+  ["header group group", false],
+  ["header group header group", false],
+  ["sharded header group", false],
+])("the order of parts %j is valid: %s", async (order, isValid) => {
+  const parts = {
+    header: header({ groups: ["a"] }),
+    sharded: header({ groups: ["a"], isSharded: true }),
+    group: group("a"),
+    snapshot: snapshot(1),
+    entries: { type: "entries", entries: [] },
+  };
+  const reading = readBackup(writeBackup(order.split(" ").map((name) => parts[name])));
+  const outcome = await reading.then(() => "accepted", String);
+  expect(outcome).toContain(isValid ? "accepted" : "is out of order");
+});

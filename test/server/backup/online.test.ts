@@ -8,6 +8,7 @@ import { onlineBackup, type BackupRoute } from "../../../server/backup/online.js
 import { EVICTABLE_MS, IDLE_MS, MAX_CAPTURES } from "../../../server/backup/sender.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { BackupProgress, KvClient } from "../../../server/index.js";
+import { LAST_COPY } from "../../../server/protocol/status.js";
 import type { StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
@@ -299,5 +300,58 @@ test(
       const route = routeOf(cluster, (id, call) => (old.includes(id) ? refuse() : call()));
       await expect(collect(onlineBackup(route))).rejects.toMatchObject({ code: "BACKUP_UNSUPPORTED" });
     }
+  }),
+);
+
+describe("if no node accepts to open a group", () => {
+  const refusal = (code: string, message: string, memoryIndex?: number) =>
+    ({ ok: false, code, message, leader: null, memoryIndex }) as const;
+
+  /** Takes a backup in which `open` gives the reply to each `Open` request. */
+  function backupWith(cluster: NodeCluster, open: (id: number, args: unknown[]) => unknown): Promise<unknown> {
+    const real = routeOf(cluster, (_, call) => call());
+    const call = async (id: number, method: string, args: unknown[]) =>
+      method.endsWith(".Open") ? open(id, args) : real.call(id, method, args);
+    return collect(onlineBackup({ ...real, call } as BackupRoute, { requestTimeoutMs: 1000 }));
+  }
+
+  test(
+    "the backup asks for the memory of nodes without files, the most advanced first",
+    story(async (cluster) => {
+      const asked: unknown[] = [];
+      const backup = backupWith(cluster, (id, [, ...args]) => {
+        if (args.length > 1) asked.push([id, ...args]);
+        return refusal("NOT_LEADER", "not the leader", { 1: 5, 2: 9 }[id]);
+      });
+      await expect(backup).rejects.toThrow("no node has sent its memory");
+      expect(asked).toEqual([2, 1].map((id) => [id, "kv", null, true]));
+    }),
+  );
+
+  test(
+    "the most telling refusal is the error",
+    story(async (cluster) => {
+      const refusals = [
+        refusal("NOT_LEADER", "not the leader"),
+        refusal("BUSY", "too many"),
+        refusal("BUSY", LAST_COPY),
+      ];
+      const amongFirst = (count: number) => backupWith(cluster, (id) => refusals[id % count]);
+      await expect(amongFirst(1)).rejects.toThrow('group "kv" has no leader within 1000 ms');
+      await expect(amongFirst(2)).rejects.toThrow("too many");
+      await expect(amongFirst(3)).rejects.toThrow(LAST_COPY);
+    }),
+  );
+});
+
+test(
+  "a group that joins a sharded store after the plan fails the backup",
+  story(async (cluster) => {
+    const role = { hasMap: false, member: ["store", "east"], mapAddress: "", serving: [] };
+    const route = routeOf(cluster, async (_, call) => {
+      const reply = await call();
+      return reply?.value?.term === undefined ? reply : { ok: true, value: { ...reply.value, role } };
+    });
+    await expect(collect(onlineBackup(route))).rejects.toThrow('group "kv" has become sharded');
   }),
 );

@@ -247,7 +247,12 @@ test(
       [2, "cannot be restored alone"],
     ] as const) {
       const part = await collect(await backupOfDisk(nodes.machines, id, "raft", { kv: "kv" }));
-      expect((await inspect([part])).problem).toContain(why);
+      const { problem, groups } = await inspect([part]);
+      expect(problem).toContain(why);
+      if (id === 2) {
+        const shards = [expect.any(Number), expect.any(Number)];
+        expect(groups[0]!.sharding).toEqual({ name: "east", hasMap: false, isCovered: false, shards });
+      }
       await expect(nodes.restore(part, { map: [5] })).rejects.toMatchObject(failure("BACKUP_INCOMPLETE", why));
     }
   }),
