@@ -157,6 +157,7 @@ export class Spool {
   }
 }
 
+/** Like `Spool.#reader`, this keeps closures out of `add`, whose variables they would retain. */
 function heldInMemory(group: BackupGroup): Spooled {
   return () => Promise.resolve(group);
 }

@@ -36,6 +36,7 @@ export interface PaxosNodeEvents {
 
 /** `isOpen` lets clients in other processes call the group. `old` reads the data that version 0.1 wrote. */
 const GROUP_SETTINGS = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
+/** A `maxRaftState` of -1 turns snapshots off. */
 const WITHOUT_SNAPSHOTS = { ...GROUP_SETTINGS, maxRaftState: -1 };
 
 /**
