@@ -30,7 +30,7 @@ export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId"
 }
 
 /** The settings that keep their type in `ResolvedNode`. It declares the others itself, inherits them, or drops them. */
-type UnchangedSetting = Exclude<
+type Simple = Exclude<
   keyof GivenNode,
   | keyof GivenCluster
   | "previousSecretFile"
@@ -43,8 +43,7 @@ type UnchangedSetting = Exclude<
   | keyof EtcdSettings
 >;
 
-export interface ResolvedNode
-  extends ResolvedCluster, Readonly<Pick<GivenNode, UnchangedSetting>>, DeprecatedNodeSettings {
+export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>>, DeprecatedNodeSettings {
   readonly myid: number;
   /** The address at which peers and clients reach this node. */
   readonly address: NodeAddress;
