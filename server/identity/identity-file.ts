@@ -223,24 +223,27 @@ export async function holdsLog(directory: string, disk: Disk): Promise<boolean> 
 
 export const isLogFile = (name: string): boolean => /^(wal|snapshot)-\d/.test(name);
 
+/** Returns the number of the newest log segment among these file names, or 0 if there is none. */
+function newestSegmentIn(names: readonly string[]): number {
+  const segments = names.filter((name) => /^wal-\d{16}\.log$/.test(name));
+  return Math.max(0, ...segments.map((name) => Number.parseInt(name.slice("wal-".length), 10)));
+}
+
 /**
- * Returns the number of the oldest log file of each group, as a first value of `Content.groups` for a node.json that
+ * Returns the number of the newest log file of each group, as a first value of `Content.groups` for a node.json that
  * lacks the field. It also syncs each group's directory, so that node.json never names a file that a crash could lose.
  */
-export async function oldestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
+export async function findNewestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
   const found: Record<string, number> = {};
   for (const group of await namesIn(directory, disk)) {
     const names = await namesIn(joinPath(directory, group), disk);
-    // Any other name, such as a snapshot's, counts as 0, because `Number([])` is 0. The group's result is then 0, which
-    // means that no log file is recorded.
-    const numbers = names.flatMap((name) => Number(/^wal-(?<number>\d+)/.exec(name)?.groups?.number ?? []));
-    if (numbers.length === 0) continue;
+    if (!names.some(isLogFile)) continue;
 
     // The previous run may have crashed before the log file's name was durable.
     await disk.syncDirectory(joinPath(directory, group)).catch((error: unknown) => {
       throw isDiskFull(error) ? new DiskFullError(directory, error) : new DiskFailedError(directory, error);
     });
-    found[group] = Math.min(...numbers);
+    found[group] = newestSegmentIn(names);
   }
   return found;
 }

@@ -25,7 +25,7 @@ import {
   isSameButForEnds,
   lostIdentityError,
   makeDirectory,
-  oldestLogs,
+  findNewestLogs,
   readText,
   witnessIn,
   write,
@@ -130,8 +130,7 @@ export class Identity {
 
       // A file from an earlier version may lack these fields. A node that has data was admitted before.
       const admitted = found.admitted ?? (await holdsData(directory, disk));
-      // `groups` names a log file of each group that must not go missing. Without a record, start from the oldest file.
-      const groups = found.groups ?? (await oldestLogs(directory, disk));
+      const groups = found.groups ?? (await findNewestLogs(directory, disk));
       const identity = new Identity(directory, disk, config, {
         incarnation,
         peers: {},

@@ -69,6 +69,29 @@ test("missing fields of an old node.json are filled in and persisted; a node wit
   }
 });
 
+test("an old node.json that lists no logs gets the newest segment of each group, whatever lies beside it", async () => {
+  const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: id }));
+  const config = resolveNode({ nodes, myid: 1, dataDir: scratch() });
+  const { directory } = await open(config);
+  const file = join(directory, "node.json");
+  const { groups: _, ...old } = JSON.parse(readFileSync(file, "utf8"));
+  writeFileSync(file, JSON.stringify(old));
+  const files = {
+    kv: ["snapshot-0000000000000017.snap", "wal-0000000000000001.log"],
+    // Segment 3 is a leftover, and the storage refuses a log whose witness names one.
+    copied: ["wal-0000000000000003.log", "wal-0000000000000007.log", "wal-0000000000000008.log.tmp"],
+    interrupted: ["wal-0000000000000001.log.tmp"],
+    // `backup --from-dir` would report a recorded directory without a log as a lost group.
+    notes: ["todo.txt"],
+  };
+  for (const [group, names] of Object.entries(files)) {
+    mkdirSync(join(directory, group));
+    for (const name of names) writeFileSync(join(directory, group, name), "");
+  }
+  await open(config);
+  expect(JSON.parse(readFileSync(file, "utf8")).groups).toEqual({ kv: 1, copied: 7, interrupted: 0 });
+});
+
 test("a peer counts as known only after that is persisted", async () => {
   const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: id }));
   const config = resolveNode({ nodes, myid: 1, dataDir: scratch() });

@@ -67,14 +67,21 @@ describe("the identity of a node", () => {
   );
 });
 
-test("the removal of a damaged log is detected, also with an old node.json that lists no logs", () =>
+test.each([
+  ["without a snapshot", false],
+  ["with a snapshot", true],
+])("the removal of a damaged log %s is detected, also with an old node.json that lists no logs", (_, hasSnapshot) =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     const { clerk } = cluster.connect();
     await clerk.put("k", "v");
     await settled(cluster, 1);
-    cluster.crash(2);
     const { disk } = cluster.machine(2);
+    if (hasSnapshot) {
+      await cluster.node(2).snapshot("kv");
+      await cluster.until(() => disk.names(directoryOf(2)).some((name) => /^snapshot-\d+\.data$/.test(name)));
+    }
+    cluster.crash(2);
     const path = "/data/node-2/node.json";
     const { groups, ...old } = JSON.parse(Buffer.from(await disk.mount().read(path)).toString()) as { groups: object };
     expect(groups).toEqual({ kv: 1, users: 1 });
@@ -88,7 +95,8 @@ test("the removal of a damaged log is detected, also with an old node.json that 
     await cluster.start(2, { replaceLostData: true });
     await settled(cluster, 1);
     expect(cluster.failures).toEqual([]);
-  }));
+  }),
+);
 
 describe("replaceLostData", () => {
   test("at cluster version 1, is an error on a node that has lost nothing, and changes nothing", () =>
