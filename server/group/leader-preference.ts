@@ -4,10 +4,13 @@
 // healthy for a while. It skips a node whose own setting would pass the leadership on, so different settings cause no
 // cycle. A preferred leader keeps its leadership, wherever it stands in the list.
 //
-// An operator's choice of leader, or a problem with the leader's disk, overrides the preference for ten minutes. Before
-// such a transfer, the leader pauses the preference. It also tells its peers, because it may be stopped next. A
-// successor that has missed that message learns of the pause from the other nodes' statuses. An operator who names the
-// present leader as the target causes the same pause, so that leadership stays where the operator wants it.
+// The leader pauses the preference for ten minutes in two cases:
+//
+// - An operator chooses the leader. That includes choosing the present one, so that leadership stays there.
+// - The leader gives up leadership because of its disk.
+//
+// The leader tells its peers of the pause, because it may be stopped next. A successor that has missed that message
+// learns of the pause from the other nodes' statuses.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -49,7 +52,7 @@ export function prefersOthers(id: number, preferredLeaders: readonly number[] = 
 }
 
 export class LeaderPreference {
-  readonly #logOf: () => ReplicatedLog;
+  readonly #getLog: () => ReplicatedLog;
   readonly #options: PreferenceOptions;
   /** For each voter that could lead at the last check, the time since which it has passed every check. */
   #healthySince = new Map<number, number>();
@@ -59,7 +62,7 @@ export class LeaderPreference {
   #lastCommitIndex = 0;
 
   constructor(logOf: () => ReplicatedLog, options: PreferenceOptions) {
-    this.#logOf = logOf;
+    this.#getLog = logOf;
     this.#options = options;
   }
 
@@ -70,7 +73,7 @@ export class LeaderPreference {
 
   /** Call it before this node gives up leadership at an operator's request, or because of a disk problem. */
   pause(): void {
-    if (!this.#logOf().getState().isLeader) return;
+    if (!this.#getLog().getState().isLeader) return;
     this.followPause();
     this.#options.onPause?.();
   }
@@ -89,7 +92,8 @@ export class LeaderPreference {
   /** Call it every `PREFERENCE_CHECK_MS` on a node that prefers others. @throws what a transfer throws */
   async check(preferred: readonly number[], statusOf: (id: number) => Promise<NodeStatus | null>): Promise<void> {
     const { clock, group, logger } = this.#options;
-    const log = this.#logOf();
+    const log = this.#getLog();
+    // Only a leader has followers, so any other node finds no target below.
     const { commitIndex, followers } = log.status();
     const voters = followers.filter(({ active, isVoter }) => active && isVoter);
     const statuses = (await Promise.all(voters.map(({ id }) => statusOf(id)))).filter((status) => status !== null);

@@ -29,8 +29,9 @@ type AnyOptions = ServiceOptions<any, any, any, any>;
  * The settings of a group with a custom state machine. These come from `ServiceOptions`:
  *
  * - `isCommand` and `isQuery` validate what clients send. `isQuestion` is the deprecated name of `isQuery`.
- * - `rules` is the newest version of the state machine that this node supports, and `maxRules` caps the version in use.
- * - `old` converts the entries and snapshots that release 0.1 wrote.
+ * - `rules` is a version number: that of the newest rules by which this node's state machine can apply commands.
+ *   `maxRules` caps the version in use.
+ * - `old` is a converter for the old format: the entries and snapshots that release 0.1 wrote.
  */
 export interface GroupSettings extends Pick<
   AnyOptions,
@@ -38,7 +39,7 @@ export interface GroupSettings extends Pick<
 > {
   /** Overrides the node's `maxRaftState` for this group. */
   readonly maxRaftState?: number;
-  /** Lets clients in other processes call the group, through any node. By default only the nodes may call it. */
+  /** Opens the group to clients in other processes, which may call it through any node. By default only nodes may. */
   readonly isOpen?: boolean;
   /**
    * Returns whether a command adds nothing to the state, like a delete. While the disk is full, only such commands are
@@ -99,7 +100,9 @@ export interface GroupServiceOptions {
   readonly maxPendingBytes: number;
   readonly maxSessions: number;
   readonly limits: StateLimits;
+  /** Caps the cluster version, which is the version of kvraft's own formats, so that a downgrade stays possible. */
   readonly maxClusterVersion: number | undefined;
+  /** The version information that the node's groups share, so that they all use one cluster version. */
   readonly clusterView: ClusterView;
 }
 

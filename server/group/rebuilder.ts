@@ -1,7 +1,7 @@
 // Replaces the state of a replica after a comparison (comparer.ts) has shown that it differs from the majority's.
 //
 // The replica stops serving at once, but goes on voting and storing entries, so the group keeps its majority. It copies
-// the state from a leader that a majority agrees with, as a backup does. A marker file lasts until the replica's
+// the whole state from a leader whose state a majority agrees with. A marker file lasts until the replica's
 // snapshot of the copied state is durable, because a restart would otherwise serve the wrong state again.
 
 import { withTransferOptions } from "../../consensus/index.js";
@@ -87,7 +87,7 @@ export class Rebuilder {
   /** `ordinal` is the value of `count` for this rebuild. */
   async #rebuild(ordinal: number): Promise<void> {
     const { group, logger, replaceFiles, replica } = this.#options;
-    // The replica asks for a copy of the state, and names a log index that the copy must be beyond.
+    // This call makes the replica stop serving. It then asks for a copy of the state beyond the log index `afterIndex`.
     const rebuilt = replica.rebuild((afterIndex) => this.#fetch(afterIndex));
     const bytes = Buffer.from(this.#trusted.join(","));
     this.#changeMarker(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
@@ -110,7 +110,8 @@ export class Rebuilder {
   }
 
   /**
-   * Hands leadership on at once. The replica may still win an election, because its log may be the only complete one.
+   * Hands leadership on whenever this replica has it during the rebuild. The replica is not barred from elections,
+   * because its log may be the only complete one.
    */
   async #avoidLeading(): Promise<void> {
     const { clock, replica } = this.#options;
@@ -171,8 +172,8 @@ export class Rebuilder {
 
   /**
    * Has the other replicas compare their states again, because the leader took no part in the last comparison, or was
-   * wrong too. To prove a replica wrong, a majority must not depend on states that were copied from each other
-   * (lineage.ts). Here any majority suffices, because this replica's state is already known to be wrong.
+   * wrong too. Any majority is trusted here, even one whose states were copied from each other (lineage.ts), because
+   * this replica's state is already known to be wrong.
    */
   async #findMajority(): Promise<void> {
     const { clock, comparer } = this.#options;

@@ -15,8 +15,9 @@ const URGENT_BYTES_PER_MS = 200_000;
 const MIN_RETRY_MS = 1000;
 const MAX_RETRY_MS = 60_000;
 /**
- * A damaged log segment can be dropped only once the log has passed the highest index in it, truncated entries
- * included. So each attempt at a repair logs this many times more no-op entries than the last.
+ * A damaged log segment can be dropped only once a snapshot covers the highest index that was ever written to it. If
+ * the log was truncated since, that index may lie far beyond the log's end, and an idle group reaches it only through
+ * no-op entries. So each attempt at a repair logs this many times more of them than the last.
  */
 const NOOP_GROWTH = 16;
 const MAX_NOOPS = 1024;
@@ -27,7 +28,7 @@ export interface ScrubberOptions {
   /** `scrub` reads all files back. `condemn` marks all present files as damaged, so that a repair replaces them. */
   readonly storage: Required<Pick<DurableStorage, "scrub" | "condemn" | "stats">>;
   readonly replica: { readonly lastApplied: number; snapshot(): Promise<void> };
-  /** False if the settings turn snapshots off. The state machine may then have none that works. */
+  /** False if the settings turn snapshots off. The state machine may then be unable to take one. */
   readonly takesSnapshots: boolean;
   /** Asks the leader for a log entry without an effect. */
   readonly logNoop: () => Promise<unknown>;
@@ -106,7 +107,7 @@ export class Scrubber {
   async #repair(description: string): Promise<void> {
     const { clock, group, logger, storage } = this.#options;
     const { signal } = this.#stopped;
-    // Let the caller store this promise first, because the repair may finish at once and clear `#repairing`.
+    // Yield, so that `#startRepair` sets `#repairing` before this method clears it, even if nothing needs a repair.
     await MICROTASK;
 
     const isRepaired = (): boolean => storage.stats().damagedFiles === 0;
@@ -125,8 +126,8 @@ export class Scrubber {
   }
 
   /**
-   * Only a later index can replace a snapshot, and only a write begins a new segment. So an idle group first needs an
-   * entry.
+   * Logs `noops` entries, and then takes a snapshot. An idle group needs the entries: a new snapshot must have a higher
+   * index than the one that it replaces, and the log moves on to a new segment only when it is written to.
    */
   async #takeSnapshot(noops: number): Promise<void> {
     const { clock, logNoop, replica, storage } = this.#options;

@@ -27,22 +27,27 @@ interface ResignationOptions {
   readonly transferTimeoutMs: number;
 }
 
-/** Gives up the leadership of one group when another node would lead it better. */
+/**
+ * Resigns the leadership of one group when another node would lead it better: `giveWay` over a bad disk, and `handOver`
+ * before a shutdown.
+ */
 export class Resignation {
-  readonly #logOf: () => ReplicatedLog;
+  readonly #getLog: () => ReplicatedLog;
   readonly #options: ResignationOptions;
   #isResigning = false;
   /** The bytes that were passed to the storage and are not durable yet. */
   #undurableBytes = 0;
 
-  /** `logOf` is a function because the log writes to its storage while it is still being created. */
+  /**
+   * `logOf` returns the replicated log lazily, because the log writes to its storage while it is still being created.
+   */
   constructor(logOf: () => ReplicatedLog, options: ResignationOptions) {
-    this.#logOf = logOf;
+    this.#getLog = logOf;
     this.#options = options;
   }
 
   get #log(): ReplicatedLog {
-    return this.#logOf();
+    return this.#getLog();
   }
 
   get #isLeader(): boolean {
@@ -161,10 +166,10 @@ export class Resignation {
    */
   onHang(oldestWaitMs: number): void {
     if (!this.#isLeader) return;
-    const then = this.#isReplaceable()
+    const consequence = this.#isReplaceable()
       ? "transferring leadership"
       : "no other node could lead, so this node stays leader";
-    this.#options.logger.error({ group: this.#options.group, oldestWaitMs }, `the disk hangs; ${then}`);
+    this.#options.logger.error({ group: this.#options.group, oldestWaitMs }, `the disk hangs; ${consequence}`);
     this.giveWay();
   }
 }

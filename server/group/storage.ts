@@ -25,12 +25,13 @@ export interface GroupStorageOptions {
   readonly group: string;
   readonly dir: string;
   /**
-   * Returns the log's witness: a note of which log file is the group's newest. The note is kept in node.json, outside
-   * the group's directory, so the storage can detect that the newest file is lost.
+   * Returns node.json's record of which log file is the group's newest. The record lies outside the group's directory,
+   * so it bears witness if that file is lost.
    */
   readonly witness: () => LogWitness;
   /** @internal Notes in node.json where the log ends at a clean stop. */
   readonly noteClosedEnd: (end: ClosedEnd) => Promise<void>;
+  /** Converts a state that was stored in data format 1 to the engine's present layout. */
   readonly upgrade: (old: StoredState) => StoredState;
   readonly paging: PagingOptions;
   readonly disk: Disk;
@@ -80,7 +81,7 @@ export class GroupStorage {
   static async defer(options: GroupStorageOptions): Promise<GroupStorage> {
     const { dir, disk, paging } = options;
     const storage = new GroupStorage(options);
-    await disk.makeDirectory(dir, true);
+    await disk.makeDirectory(dir, /* isPrivate */ true);
     storage.lineage.load(await disk.list(dir));
     storage.#durable = new DeferredStorage(dir, await disk.lock(dir), paging);
     return storage;
@@ -137,8 +138,8 @@ export class GroupStorage {
       upgrade,
       disk,
       onHealth,
-      // `paging` limits how much of the log stays in memory. The storage calls `checkHeap` while it reads the log, so
-      // that a log that is too large for the heap makes the opening fail with an error.
+      // `paging` limits how much of the log stays in memory. The runtime's `guardHeap` returns a check that the storage
+      // calls while it reads the log, so that a log that is too large for the heap fails the opening with an error.
       paging: paging && { ...paging, checkHeap: runtime[Internal.guardHeap]?.() },
       // The storage awaits this before it saves a snapshot, so a copied state is never durable before its sources are.
       lineageBarrier: () => this.lineage.save(),

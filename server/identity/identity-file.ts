@@ -42,7 +42,9 @@ export interface Content extends StoredState {
   readonly instanceId?: string;
   /** A random id that tells clusters of the same name apart. It exists from cluster version 3 on; see naming.ts. */
   readonly clusterIdentity?: string;
-  /** The addresses that a restore was given, by node id. They count where the configuration has none. */
+  /**
+   * The addresses that a restore was given, by node id. Each is a fallback, for a node that the configuration lacks.
+   */
   readonly addresses?: Readonly<Record<string, string>>;
   readonly myid: number;
   /**
@@ -78,8 +80,8 @@ export type StoredContent = Omit<Content, NewerField> & Partial<Pick<Content, Ne
 
 export const FILE = "node.json";
 /**
- * A restore writes this text in place of the number in `format`, until it has finished. Older releases refuse an
- * unknown format and quote it, so their error reads: belongs to format "of an unfinished restore; run …".
+ * The value of `format` while a restore is unfinished. It is worded as the end of a sentence, because older releases
+ * refuse an unknown format and quote it. Their error reads: belongs to format "of an unfinished restore; run …".
  */
 export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
@@ -90,11 +92,11 @@ export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 const CHECKSUM_LINE = /^\{ "checksum": ".*",\n/;
 
 /**
- * Matches the field `ends` as `encode` writes it, on a single line. `decode` drops the field in any other layout,
- * because the layout shows that an older release has run since.
+ * Releases 0.3.0 to 0.11.0 keep the field `ends` but do not check it. They may continue a log that was cut short, so
+ * after a downgrade the recorded ends may be wrong.
  *
- * Releases 0.3.0 to 0.11.0 do not check the ends, so they may continue a log that was cut short, and the recorded end
- * is then wrong. But those releases reformat node.json when they start, which spreads the field over several lines.
+ * Those releases leave a trace, though: they reformat node.json when they start, and spread `ends` over several lines.
+ * `encode` writes it on a single line, so `decode` trusts the field only if it still matches this pattern.
  */
 const ENDS_LINE = /^ {2}"ends": \{.*\},$/m;
 
@@ -165,11 +167,11 @@ export async function write(directory: string, content: Content, disk: Disk): Pr
  */
 export function lostIdentityError(directory: string, what: string, isAlone: boolean): WrongDirectoryError {
   const salvage = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage`;
-  const or = isAlone
+  const otherRemedy = isAlone
     ? `keep ${directory}, save its data with "${salvage}", and restore that backup into a new directory`
     : "start this node once with --replace-lost-data: it gets a copy of everything";
   return new WrongDirectoryError(
-    `${what}; the file records which node and engine wrote the data next to it; restore that file from a copy. Or ${or}`,
+    `${what}; the file records which node and engine wrote the data next to it; restore that file from a copy. Or ${otherRemedy}`,
   );
 }
 

@@ -11,9 +11,10 @@
 
 type Phase =
   /**
-   * A `founding` node asks the other founders whether it has lost data, and becomes a `founder` if not. A `waiting`
-   * node waits for the operator to add it. A `rejoining` node has lost its data, and only a change of members can bring
-   * it back. It requests that change itself.
+   * - `founding`: the node asks the other founders whether it has lost data.
+   * - `founder`: they have confirmed that it has not, so it may vote.
+   * - `waiting`: the node waits for the operator to add it.
+   * - `rejoining`: the node has lost its data, and only a change of members can bring it back. It requests that change.
    */
   | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }
   /**
@@ -41,9 +42,15 @@ export type MemberState = Phase & {
 };
 
 /**
- * A fact that a node learns about itself. Its peers have `confirmed` that it has lost no data, or one has
- * `contradicted` that. A member list has `listed` it, or a peer's cluster lacks it (`unlisted`). It has its intended
- * role in every group (`placed`) or not (`unplaced`), or it was removed (`dropped`).
+ * A fact that a node learns about itself:
+ *
+ * - `confirmed`: its peers know no other incarnation of it, or have accepted this one.
+ * - `contradicted`: the peer `by` knows another incarnation of it.
+ * - `listed`: a member list names its incarnation.
+ * - `unlisted`: the cluster of the peer `by` has no node with its id.
+ * - `placed`, `unplaced`: it has, or lacks, its intended role in every group.
+ * - `dropped`: the cluster has removed it.
+ * - `sealed`: it has promised to begin no further group with the founders; see `firstGroups`.
  */
 export type MemberEvent =
   | { readonly type: "confirmed" | "placed" | "unplaced" | "dropped" }
@@ -140,8 +147,8 @@ function phaseAfterExpulsion(state: MemberState, { type }: MemberEvent): Phase |
 }
 
 /**
- * Returns `stored` with the fields that record `state`. Other states change no field, because the next start derives
- * them again from the settings or by asking the peers.
+ * Returns `stored` with the fields that record `state`. Only a refusal and an admission are recorded. A node that still
+ * seeks admission derives its state again at the next start, from the settings or by asking the peers.
  */
 export function withState<S extends StoredState>(stored: S, state: MemberState): S {
   if (state.name === "data-lost" || state.name === "outsider") {
@@ -171,8 +178,8 @@ export function addedAt(state: MemberState): number | null {
 }
 
 /**
- * Whether the node counts as listed only if a member list names its incarnation. A founder needs only its id there,
- * because the founders' list has no incarnations.
+ * Whether the node was added by a change of members, or depends on being added. Such a node is a member only if a
+ * member list names its incarnation. A founder needs only its id there, because the founders' list has no incarnations.
  */
 export function needsListing(state: MemberState): boolean {
   return state.name === "waiting" || state.name === "rejoining" || addedAt(state) !== null;

@@ -8,9 +8,12 @@
 // later leader knows the memory of a voter that it has never heard from, even after a restart of all nodes. Learners
 // report too, so that they count from their promotion on.
 //
-// Before cluster version 4, the leader's memory alone set the limits. A store that is too large for a majority at the
-// upgrade keeps that old limit, because the new one would stop its writes. The new limit applies once the store is
-// within 80 % of it, or once a majority has as much memory as the largest voter.
+// Below cluster version 4, the leader's memory alone sets the limits. So at the upgrade, a store may already be too
+// large for a majority. It then keeps the old limit, because the shared one would stop its writes (`needsOldLimit`).
+// The shared limit takes over when either of these holds:
+//
+// - The store has shrunk to 80 % of the shared limit.
+// - A majority has as much memory as the largest voter, so that the two limits are equal.
 
 import type { MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";
@@ -55,6 +58,7 @@ interface Electorate {
 export function sharedLimits(facts: LimitFacts): StateLimits {
   const { logged, lists, limitsOn } = facts;
   const holderOf = (report: MemoryReport): Holder => {
+    // Limits that a setting gives have no separate bound on the heap.
     const { stateBytes, heapBytes = stateBytes, historyBytes = 0 } = limitsOn(report);
     return { id: report.id, stateBytes, heapBytes, historyBytes };
   };
@@ -65,12 +69,13 @@ export function sharedLimits(facts: LimitFacts): StateLimits {
     return { known: known.map(holderOf), size: voters.length };
   });
   const own = limitsOn(facts.leader);
-  // The first basis decides whether the old limits are kept, so the leader logs none until a majority has reported.
+  // Without a logged basis, the cluster is new or has just been upgraded. The first basis records whether the old limit
+  // is kept, and a "no" is final. So the leader uses its own limits, and logs no basis, until a majority has reported.
   if (logged === undefined && electorates.some(({ known, size }) => 2 * known.length <= size)) return own;
 
   const leader = holderOf(facts.leader);
   const keepsOldLimit = needsOldLimit(facts, electorates);
-  const holders = keepsOldLimit ? [leader] : holdersUnder(leader, electorates);
+  const holders = keepsOldLimit ? [leader] : requiredHolders(leader, electorates);
   const { stateBytes, heapBytes, historyBytes } = lowestOf(holders);
 
   // The status shows which node's heap sets `heapBytes`, and which node's memory sets `stateBytes`.
@@ -101,7 +106,7 @@ function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport
  * with the most memory. One majority is chosen for all limits, because a node with a large heap may have little memory.
  * A voter that has never reported is left out.
  */
-function holdersUnder(leader: Holder, electorates: readonly Electorate[]): Holder[] {
+function requiredHolders(leader: Holder, electorates: readonly Electorate[]): Holder[] {
   // A voter has two limits, so ranking needs one figure. Each limit is taken as a fraction of the leader's, which makes
   // them comparable, and the lower fraction counts. An unknown limit is Infinity, and two of them must not give NaN.
   const ratio = (limit: number, ofLeader: number): number => (ofLeader === Infinity ? Infinity : limit / ofLeader);
@@ -138,7 +143,7 @@ function needsOldLimit({ logged, store }: LimitFacts, electorates: readonly Elec
   // The shared limits depend on which voter leads, so try each voter as the leader. The old limit is needed if the
   // store is too full under the shared limits, and the old rule would give that leader more room.
   return voters.some((possibleLeader) => {
-    const sharedFullness = fullnessIn(lowestOf(holdersUnder(possibleLeader, electorates)));
+    const sharedFullness = fullnessIn(lowestOf(requiredHolders(possibleLeader, electorates)));
     return sharedFullness > threshold && (mayHaveLarger || sharedFullness > fullnessIn(possibleLeader));
   });
 }
