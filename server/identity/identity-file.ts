@@ -120,7 +120,9 @@ export function isSameButForEnds(one: string, other: string): boolean {
 export function decode(text: string): StoredContent | null {
   const hasChecksum = CHECKSUM_LINE.test(text);
   const secondLineAt = text.indexOf("\n") + 1;
-  const isRestIntact = text.slice(0, secondLineAt).includes(`"${checksumOf(text.slice(secondLineAt))}"`);
+  const firstLine = text.slice(0, secondLineAt);
+  const checksumOfRest = checksumOf(text.slice(secondLineAt));
+  const isRestIntact = firstLine.includes(`"${checksumOfRest}"`);
   //   hasChecksum   isRestIntact
   //   true          true           The file is intact.
   //   false         false          An earlier release has written the file, without a checksum.
@@ -148,7 +150,9 @@ export function witnessIn(
   group: string,
 ): Witnessed {
   const newest = groups?.[group] ?? 0;
-  return newest === 0 ? { newest } : { newest, salt: salts?.[group], [Internal.closedEnd]: ends?.[group] };
+  if (newest === 0) return { newest };
+  // The end at the last clean stop has a symbol as its key, because it is no part of the storage's public API.
+  return { newest, salt: salts?.[group], [Internal.closedEnd]: ends?.[group] };
 }
 
 export async function write(directory: string, content: Content, disk: Disk): Promise<void> {
@@ -175,17 +179,21 @@ export function lostIdentityError(directory: string, what: string, isAlone: bool
   );
 }
 
-/** @throws WrongDirectoryError unless the node.json that was `found` matches the configuration. */
+function mismatchError(directory: string, what: string, theirs: unknown, ours: unknown): WrongDirectoryError {
+  return new WrongDirectoryError(
+    `${directory} belongs to ${what} ${JSON.stringify(theirs)}, but the configuration says ` +
+      `${JSON.stringify(ours)}; use the right directory or the right configuration`,
+  );
+}
+
+/** @throws WrongDirectoryError unless the node.json that was `found` has the expected cluster, node and engine. */
 export function check(
   directory: string,
   found: StoredContent,
-  expected: Pick<Content, "clusterId" | "myid" | "nodes" | "engine">,
+  expected: Pick<Content, "clusterId" | "myid" | "engine">,
 ): void {
   const differs = (what: string, theirs: unknown, ours: unknown): WrongDirectoryError =>
-    new WrongDirectoryError(
-      `${directory} belongs to ${what} ${JSON.stringify(theirs)}, but the configuration says ` +
-        `${JSON.stringify(ours)}; use the right directory or the right configuration`,
-    );
+    mismatchError(directory, what, theirs, ours);
 
   if ((found.format as unknown) === UNFINISHED) {
     throw new WrongDirectoryError(`${directory} holds the remains ${UNFINISHED}`);
@@ -196,7 +204,11 @@ export function check(
   if (found.myid !== expected.myid) throw differs("node", found.myid, expected.myid);
   const engine = engineIn(found);
   if (engine !== expected.engine) throw differs("engine", engine, expected.engine);
-  if (String(found.nodes) !== String(expected.nodes)) throw differs("a cluster of nodes", found.nodes, expected.nodes);
+}
+
+/** @throws WrongDirectoryError unless the node.json that was `found` has the founders `ids`. */
+export function checkFounders(directory: string, found: StoredContent, ids: readonly number[]): void {
+  if (String(found.nodes) !== String(ids)) throw mismatchError(directory, "a cluster of nodes", found.nodes, ids);
 }
 
 export function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {

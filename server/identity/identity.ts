@@ -9,6 +9,8 @@
 // 1. `noteDamage` gives up the files and takes a new incarnation, but only in memory. The content is now "tentative".
 // 2. `beginRepair` persists the new incarnation, once a majority that still has its data has answered.
 // 3. `advance` moves the damaged files aside, once the cluster has accepted the new incarnation.
+//
+// If a group's log is missing altogether, there are no files to give up, and `replaceLost` does it in one step.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
@@ -20,7 +22,7 @@ import type { KnownPeer } from "../protocol/admin.js";
 import { firstState, nextState, takesPart, withState, type MemberEvent, type MemberState } from "./member-state.js";
 import { newClusterIdentity } from "../protocol/instance.js";
 import { keepIdentity, moveIdentityAside, moveLogsAside } from "./damage.js";
-import { check, decode, encode, FILE, groupsWithLogs, holdsData, holdsLog } from "./identity-file.js";
+import { check, checkFounders, decode, encode, FILE, groupsWithLogs, holdsData, holdsLog } from "./identity-file.js";
 import {
   isSameButForEnds,
   lostIdentityError,
@@ -30,7 +32,7 @@ import {
   witnessIn,
   write,
 } from "./identity-file.js";
-import type { Content } from "./identity-file.js";
+import type { Content, StoredContent } from "./identity-file.js";
 
 export { WrongDirectoryError } from "./identity-file.js";
 
@@ -51,12 +53,14 @@ export class Identity {
    * it.
    */
   readonly isPersistent: boolean;
+  /** Called after node.json has changed. */
+  onChange: () => void = () => {};
+
   readonly #disk: Disk;
   readonly #config: ResolvedNode;
   #content: Content;
   #state: MemberState;
-  /** Called after node.json has changed. */
-  onChange: () => void = () => {};
+
   /** The newest log file of each group, including those that node.json does not record yet. */
   #newestLogs: Record<string, number> = {};
   /** The salt in the header of each group's newest log file. */
@@ -103,7 +107,7 @@ export class Identity {
    * @throws WrongDirectoryError; ConfigError if the path is not a writable directory; DiskFullError
    */
   static async open(config: ResolvedNode, runtime: Runtime, disk: Disk): Promise<Identity> {
-    const { dataDir, myid, clusterId, nodes, engine, enableDataPersistence: isPersistent } = config;
+    const { dataDir, myid, nodes, enableDataPersistence: isPersistent } = config;
     const directory = joinPath(dataDir, `node-${myid}`);
     const ids = nodes.map(({ id }) => id);
     const incarnation = randomIncarnation(runtime);
@@ -112,18 +116,10 @@ export class Identity {
 
     // The usual case: node.json exists and is intact.
     if (found !== null) {
-      // A directory is blank until its node is first admitted.
-      const isBlank = found.blank === true && found.admitted === false;
-      // A blank directory is tied to no founders if its node has met no peer, or is now told to join or to replace
-      // data.
-      const isUnbound =
-        isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
-      // The setting `nodes` must name the recorded founders, with two exceptions. An unbound directory takes the
-      // setting as its new founders. And in a cluster whose members can change, the setting only says where to ask for
-      // them.
-      const nodesMayDiffer = isUnbound || (!isBlank && supports(found.clusterVersion ?? 1, "memberChanges"));
-      check(directory, found, { clusterId, myid, nodes: nodesMayDiffer ? found.nodes : ids, engine });
-      const hasNewFounders = isUnbound && String(found.nodes) !== String(ids);
+      check(directory, found, config);
+      const role = roleOfNodesSetting(found, config);
+      if (role === "must-match") checkFounders(directory, found, ids);
+      const hasNewFounders = role === "sets-founders" && String(found.nodes) !== String(ids);
 
       // Restrict the permissions, because earlier versions left the directory readable by other users.
       await makeDirectory(directory, disk);
@@ -131,15 +127,8 @@ export class Identity {
       // A file from an earlier version may lack these fields. A node that has data was admitted before.
       const admitted = found.admitted ?? (await holdsData(directory, disk));
       const groups = found.groups ?? (await findNewestLogs(directory, disk));
-      const identity = new Identity(directory, disk, config, {
-        incarnation,
-        peers: {},
-        ...found,
-        admitted,
-        groups,
-        // If this node is now the only founder, it is admitted at once, unless a peer (the `witness`) has refused it.
-        ...(hasNewFounders && { nodes: ids, admitted: ids.length === 1 && found.witness === undefined }),
-      });
+      const completed: Content = { incarnation, peers: {}, ...found, admitted, groups };
+      const identity = new Identity(directory, disk, config, hasNewFounders ? withFounders(completed, ids) : completed);
       identity.#expectedText = text;
       identity.damageFound = found.damaged?.length ?? 0;
 
@@ -153,8 +142,9 @@ export class Identity {
 
     // Otherwise this is the first start, or node.json is damaged or lost. The latter needs `replaceLostData`.
     const logs = isPersistent ? await groupsWithLogs(directory, disk) : [];
+    const isFirstStart = text === null && logs.length === 0;
     const problem = text === null ? "is missing, but the directory holds data" : "is damaged";
-    const damage = text === null && logs.length === 0 ? null : `${joinPath(directory, FILE)} ${problem}`;
+    const damage = isFirstStart ? null : `${joinPath(directory, FILE)} ${problem}`;
     if (damage !== null && !config.replaceLostData) throw lostIdentityError(directory, damage, ids.length === 1);
 
     // Create a new identity. A single node is admitted at once, because it has no peer to ask. So is a node without
@@ -168,10 +158,10 @@ export class Identity {
       admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
     const content: Content = {
       format: 1,
-      clusterId,
+      clusterId: config.clusterId,
       myid,
       nodes: ids,
-      engine,
+      engine: config.engine,
       incarnation,
       admitted,
       peers: {},
@@ -186,8 +176,8 @@ export class Identity {
     if (isPersistent) await makeDirectory(directory, disk);
     const identity = new Identity(directory, disk, config, content);
     identity.#identityFileDamage = damage;
-    identity.#isTentative = damage !== null;
-    identity.damageFound = damage === null ? 0 : 1;
+    identity.#isTentative = !isFirstStart;
+    identity.damageFound = isFirstStart ? 0 : 1;
     await identity.#update(content);
     return identity;
   }
@@ -227,7 +217,7 @@ export class Identity {
     return this.founders.length === 1 && this.#state.name === "founder" && this.#state.firstGroups === null;
   }
 
-  /** The ids of the bootstrapped member list. They keep their meaning when `nodes` changes. */
+  /** The ids of the nodes that began the cluster. A later change of the members does not affect them. */
   get founders(): readonly number[] {
     return this.#content.nodes;
   }
@@ -304,7 +294,8 @@ export class Identity {
   witnessOf(group: string): LogWitness {
     const note = (newest: number, salt?: number): Promise<void> => {
       this.#newestLogs[group] = newest;
-      // An undefined salt is stored too. It hides the previous file's salt, and JSON then leaves the field out.
+      // A file of an earlier release has no salt. `undefined` then overrides the previous file's salt in `#recordLogs`,
+      // and JSON leaves the entry out, so node.json holds only numbers.
       this.#salts[group] = salt as number;
       // A log that replaces a lost one reuses the numbers of its files, so the old end must not apply to it.
       delete this.#ends[group];
@@ -355,7 +346,9 @@ export class Identity {
 
     if (lost.length === 0) {
       // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
-      if (!takesPart(this.#state) || supports(this.clusterVersion, "memberChanges")) return null;
+      if (!takesPart(this.#state)) return null;
+      // Above cluster version 1, the setting may stay on.
+      if (supports(this.clusterVersion, "memberChanges")) return null;
       const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
     }
@@ -401,7 +394,8 @@ export class Identity {
   }
 
   /**
-   * Like `noteDamage`, but for all groups, because the cluster has replaced this data directory with another. Call it
+   * Like `noteDamage`, but for all groups, because the cluster knows a later incarnation of this node. For example, the
+   * node has once rejoined with an empty directory, while its volume was not mounted (../peers/outdated.ts). Call it
    * before any log is opened.
    */
   noteOutdated(runtime: Runtime): Promise<void> {
@@ -486,8 +480,10 @@ export class Identity {
       const known = peers[id];
       if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
 
-      // `metFresh` is about this node, not the peer: it says that this node was still new when the two met.
-      const met: KnownPeer = { incarnation, metFresh: !takesPart(this.#state) || !this.isPersistent };
+      // Nodes that were all new when they met may begin a cluster without the absent ones (seek-admission.ts). A node
+      // without persistence is new at every start.
+      const isThisNodeNew = !takesPart(this.#state) || !this.isPersistent;
+      const met: KnownPeer = { incarnation, metFresh: isThisNodeNew };
       await this.#update({ ...this.#content, peers: { ...peers, [id]: met } });
       return met;
     });
@@ -520,6 +516,28 @@ export class Identity {
     await write(this.directory, content, this.#disk);
     this.#expectedText = encode(content);
   }
+}
+
+/**
+ * Returns what the setting `nodes` means for an existing directory:
+ *
+ * - "must-match": it must name the recorded founders.
+ * - "sets-founders": it replaces the recorded founders, because nothing ties the directory to them yet.
+ * - "contacts": it only says where to ask for the members, because they can change.
+ */
+function roleOfNodesSetting(found: StoredContent, config: ResolvedNode): "must-match" | "sets-founders" | "contacts" {
+  const wasNeverAdmitted = found.blank === true && found.admitted === false;
+  if (!wasNeverAdmitted) return supports(found.clusterVersion ?? 1, "memberChanges") ? "contacts" : "must-match";
+
+  if (config.join || config.replaceLostData) return "sets-founders";
+  const hasMetPeers = Object.keys(found.peers ?? {}).length > 0;
+  return hasMetPeers ? "must-match" : "sets-founders";
+}
+
+/** Returns `content` with other founders. A sole founder is admitted at once, unless a peer has refused it. */
+function withFounders(content: Content, ids: readonly number[]): Content {
+  const wasRefused = content.witness !== undefined;
+  return { ...content, nodes: ids, admitted: ids.length === 1 && !wasRefused };
 }
 
 export function randomIncarnation(runtime: Runtime): string {

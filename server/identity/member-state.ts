@@ -195,7 +195,8 @@ export function mayBeAdded({ name }: MemberState): boolean {
  * begin a cluster.
  */
 export function wasRefused(state: MemberState): boolean {
-  return state.name === "replacing" ? state.wasRefused : "by" in state;
+  if (state.name === "replacing") return state.wasRefused;
+  return state.name === "data-lost" || state.name === "outsider";
 }
 
 /** Whether the node has promised not to begin `group` with the founders. */

@@ -7,7 +7,7 @@
 // Until the node may vote, it polls its peers for their standing: their report on themselves and on the members. What
 // it does with the replies depends on its state (README.md lists all states):
 //
-//   founding    It has the other founders confirm that it has lost no data (../identity/admission.ts).
+//   founding    It has the other founders confirm that it has lost no data (../identity/seek-admission.ts).
 //   waiting     It logs the command that adds it, and waits until a member list names its incarnation.
 //   rejoining   It has lost its data. It asks the cluster to replace it, and then waits for such a list too.
 //   replacing   It is a founder that has lost its data. If the members can change, it acts as `rejoining` does.
@@ -19,9 +19,9 @@ import { InvalidArgumentError, KvraftError, shell } from "../../runtime/index.js
 import { SINCE, supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
-import { DataLostError, diskFullGuard, introduce, LACKS_MAJORITY, NotAMemberError } from "../identity/admission.js";
-import { seekAdmission, type AdmissionOptions } from "../identity/admission.js";
-import type { AdmissionPeer, Meeting } from "../identity/admission.js";
+import { DataLostError, NotAMemberError } from "../identity/admission.js";
+import { diskFullGuard, introduce, LACKS_MAJORITY, seekAdmission } from "../identity/seek-admission.js";
+import type { AdmissionOptions, AdmissionPeer, Meeting, Round } from "../identity/seek-admission.js";
 import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -31,7 +31,7 @@ import { askContacts, reportsOfIntended, type Report } from "../peers/reports.js
 import { Staying } from "./staying.js";
 
 /** How often a node repeats its request to be replaced. */
-const CHECK_MS = 1000;
+const REPLACE_INTERVAL_MS = 1000;
 const REPLACING =
   "asking the cluster to replace this node's lost data; if no disk was changed, check the node's volume";
 
@@ -46,9 +46,6 @@ interface View {
   /** The member of that list that has this node's id. */
   readonly listed: Member | undefined;
 }
-
-/** The peers that must confirm this founder in the next round of admission, or null to skip the round. */
-type Round = { peers: readonly AdmissionPeer[]; instanceId: string | null } | null;
 
 export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
@@ -90,11 +87,15 @@ export class Joining {
   async join(signal: AbortSignal): Promise<void> {
     const { identity, config, peers, clock, logger } = this.#options;
     const tryPersist = diskFullGuard({ logger, signal });
-    const options: AdmissionOptions = {
+    const otherFounders = identity.founders
+      .filter((id) => id !== config.myid)
+      .map((id) => this.#peer({ id, address: "" }));
+    const admission: AdmissionOptions = {
       identity,
       myid: config.myid,
-      peers: identity.founders.flatMap((id) => (id === config.myid ? [] : this.#peer({ id, address: "" }))),
-      consult: () => this.#prepareRound(options.peers, tryPersist),
+      peers: otherFounders,
+      nextRound: () => this.#takeNextStep(otherFounders, tryPersist),
+      // Until the members first change, every founder is a member, even if this node has no address for it.
       isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
       statusOf: (id) => peers.statusOf(id),
       transfer: (id, group, target) => peers.call(id, `${NODE_SERVICE}.Transfer`, [group, target]),
@@ -105,7 +106,7 @@ export class Joining {
 
     const { state: stateAtStart } = identity;
     if (stateAtStart.name === "outsider") throw new NotAMemberError(config.address, stateAtStart.by);
-    if (!takesPart(stateAtStart)) await seekAdmission(options);
+    if (!takesPart(stateAtStart)) await seekAdmission(admission);
     // If the node is still not admitted, the signal was aborted.
     if (!takesPart(identity.state)) return;
 
@@ -113,7 +114,9 @@ export class Joining {
     const isFounder = identity.isPersistent && identity.state.name === "founder";
     if (isFounder) this.#warnOfOtherNodes();
     // Peers that were down during admission must also record this node, and may know it with another data directory.
-    await Promise.all([isFounder && introduce(options), new Staying(this.#options).watch(signal, tryPersist)]);
+    const introducing = isFounder ? introduce(admission) : undefined;
+    const watching = new Staying(this.#options).watch(signal, tryPersist);
+    await Promise.all([introducing, watching]);
   }
 
   #warnOfOtherNodes(): void {
@@ -142,10 +145,13 @@ export class Joining {
         const args = [config.myid, identity.incarnation, isReplacing, ...(expected === null ? [] : [expected])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
 
-        // A reply that knows another incarnation of this node stops an admitted node with DATA_LOST. So if the peer may
-        // be speaking of another node, treat its reply as lost.
         const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
-        return isContradicted && takesPart(identity.state) && (await this.#mayMeanAnotherNode(node)) ? null : reply;
+        if (!isContradicted || !takesPart(identity.state)) return reply;
+
+        // This reply would stop an admitted node with DATA_LOST. So if the peer may be speaking of another node, treat
+        // the reply as lost.
+        const isInDoubt = await this.#mayMeanAnotherNode(node);
+        return isInDoubt ? null : reply;
       },
       isConnected: () => peers.isConnected(member.id),
     };
@@ -153,22 +159,28 @@ export class Joining {
 
   /**
    * Whether a peer that knows this node's id with other data may mean another node, so that this one has lost nothing.
-   * Either the peer's address leads to another cluster by now, or another machine has taken the id over. In that case
-   * this node must not be told to replace its successor: it was removed, as staying.ts will find.
+   * That happens in two ways:
+   *
+   * - The peer's address leads to another cluster by now.
+   * - Another machine has taken this node's id over. This node was then removed, as staying.ts will find, and must not
+   *   be told to replace its successor.
    */
   async #mayMeanAnotherNode(peer: NodeAddress): Promise<boolean> {
     const { config, identity, peers } = this.#options;
     const standing = await peers.standingOf(peer);
     if (typeof standing === "string") {
-      // The peer gave no standing, and the string says why. If it runs release 0.1.0, which lacks that RPC, its members
-      // never change, so it does mean this node. For any other peer the answer is open, and the next round asks again.
+      // The peer gave no standing, and the string says why. The doubt remains, and the next round asks again.
       const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
-      return reply?.ok !== true || supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
+      // The exception is a peer of release 0.1.0, which lacks that RPC. Its members never change, so it means this
+      // node.
+      const hasFixedMembers = reply?.ok === true && !supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
+      return !hasFixedMembers;
     }
 
     // The address leads to a data directory that this node does not know, in another cluster.
-    const isSameDisk = (identity.incarnationOf(peer.id) ?? standing.incarnation) === standing.incarnation;
-    if (!isSameDisk && (standing.clusterIdentity ?? null) !== identity.clusterIdentity) return true;
+    const recorded = identity.incarnationOf(peer.id);
+    const isOtherDisk = recorded !== null && recorded !== standing.incarnation;
+    if (isOtherDisk && (standing.clusterIdentity ?? null) !== identity.clusterIdentity) return true;
 
     // The peer was added recently, and has no member list yet by which to tell.
     if (standing.isAdmitted && standing.lists.length === 0) return true;
@@ -185,7 +197,7 @@ export class Joining {
    * `seekAdmission` calls it before each round. Resolves to the peers that must confirm this node, or to null if the
    * node depends on a change of members instead.
    */
-  async #prepareRound(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
+  async #takeNextStep(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round | null> {
     const { identity } = this.#options;
     const { state } = identity;
     const view = await this.#pollCluster();
@@ -214,17 +226,21 @@ export class Joining {
 
     // A node with damaged files gives up its old incarnation only once a majority that has its data has answered.
     if (identity.isDamaged) {
-      if (!this.#checkMajority(view) || !(await tryPersist(() => identity.beginRepair()))) return null;
+      const hasMajority = this.#checkMajority(view);
+      if (!hasMajority) return null;
+      const hasBegunRepair = await tryPersist(() => identity.beginRepair());
+      if (!hasBegunRepair) return null;
       this.#hasFoundCluster = true;
     }
 
-    // A founder that has lost its data goes to the other founders, unless a change of members is to replace it.
     const membersCanChange =
       membersHaveChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
     // `known` is the incarnation that a peer has recorded for this node's id.
     const hasLostData = reports.some(({ known }) => known !== null && known !== self.incarnation);
-    const needsChange = membersCanChange && hasLostData && !this.#isPartlyAccepted(view);
-    if (state.name === "replacing" && mayBeListed && !needsChange) {
+
+    // A `replacing` founder goes to the other founders if a change of members is impossible, needless or too late.
+    const staysFounder = !membersCanChange || !hasLostData || this.#isPartlyAccepted(view);
+    if (state.name === "replacing" && mayBeListed && staysFounder) {
       if (hasLostData) this.#logOnce("warn", REPLACING);
       return this.#roundOf(view, founders);
     }
@@ -239,10 +255,11 @@ export class Joining {
   }
 
   /**
-   * Whether the other founders have begun to accept this node's new incarnation, and so must finish. That happens if
-   * the node began at cluster version 1, where the members cannot change, and the version rose when only some founders
-   * had recorded the incarnation. If a leader is among those, it takes this node for the member already, and would
-   * answer a request to replace it by changing nothing.
+   * Whether the other founders have begun to accept this node's new incarnation, and so must finish.
+   *
+   * For example, node 3 returns empty at cluster version 1, and the leader records its new incarnation. Before node 2
+   * does so too, the cluster is upgraded. A request to replace node 3 would now change nothing, because the leader
+   * already takes the new incarnation for the member. So node 2 has to accept it in the way of version 1.
    */
   #isPartlyAccepted({ newest, reports, silent }: View): boolean {
     const isUnchanged = newest.generation === 0 && reports.every(({ desired }) => (desired?.generation ?? 0) === 0);
@@ -285,9 +302,9 @@ export class Joining {
     const { identity, logger } = this.#options;
     // Record the incarnations of the founders that the list names only by id, such as a founder that is being removed.
     // Such a founder still votes, and this node can send it no message without knowing its incarnation.
-    for (const { node, hasJoined, incarnation } of reports) {
-      const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
-      if (isUnknown && incarnation !== "") {
+    for (const { node, hasJoined: wasAdded, incarnation } of reports) {
+      const isListedOnlyById = newest.members.some((each) => each.id === node.id && each.incarnation === "");
+      if (!wasAdded && isListedOnlyById && incarnation !== "") {
         await tryPersist(() => identity.meet(node.id, incarnation, /* replace */ false));
       }
     }
@@ -329,16 +346,16 @@ export class Joining {
     // Tell the operator if no majority has its data. The request is sent in either case.
     this.#checkMajority(view);
 
-    // Send at most one request in `CHECK_MS`, and none once the desired members name this incarnation.
     const nowMs = clock.now();
-    if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self))) {
-      return;
-    }
+    if (nowMs < this.#requestedAtMs + REPLACE_INTERVAL_MS) return;
+    const isAccepted = reports.some(({ desired }) => namesExactly(desired, this.#self));
+    if (isAccepted) return;
     this.#requestedAtMs = nowMs;
     this.#logOnce("warn", REPLACING);
 
-    // The peers take turns, because one of them may be cut off from the leader.
-    const { node } = reports[Math.floor(nowMs / CHECK_MS) % reports.length] as Report;
+    // Each interval has its own peer, round-robin, because one of them may be cut off from the leader.
+    const interval = Math.floor(nowMs / REPLACE_INTERVAL_MS);
+    const { node } = reports[interval % reports.length] as Report;
     const args = [addressText(config.address), this.#self.incarnation];
     const refusal = await peers.callAt<string>(node, `${JOINING_SERVICE}.Replace`, args);
     if (refusal) this.#logOnce("warn", `the cluster cannot replace this node's lost data yet: ${refusal}`);
@@ -414,7 +431,7 @@ export class Joining {
     }
     this.#reportReturn(id, incarnation);
 
-    // A second machine with a copy of the service file must not push out a member that is running.
+    // A second machine that was started with a copy of a member's settings must not push out a member that is running.
     const member = peers.nodes.find((each) => each.id === id);
     const standing = member && (await peers.standingOf(member));
     if (member !== undefined && typeof standing === "object" && standing.isAdmitted) {
@@ -432,14 +449,14 @@ export class Joining {
 
   /**
    * Handles the RPC in which a peer announces the id of its data directory. If the caller's cluster has an identity,
-   * the caller also sends `meant`: the incarnation that it has recorded for this node, if any.
+   * the caller also sends `expected`: the incarnation that it has recorded for this node, if any.
    *
    * The reply has this node's incarnation, and in `known` its record of the caller. A caller that finds another
    * incarnation there has lost its data. `known.metFresh` says that this node was new itself when it made the record,
    * which lets the caller count it towards the majority that begins a new cluster.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
-  async meet(id: number, incarnation: string, replace: boolean, meant?: string): Promise<Meeting> {
+  async meet(id: number, incarnation: string, replace: boolean, expected?: string): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
     const { state } = identity;
     // A damaged node may have forgotten its peers. Its reply could then help empty nodes to begin a new cluster that
@@ -449,15 +466,18 @@ export class Joining {
     // The caller may belong to an old cluster that once used this machine, while this node is founding a new cluster.
     // The handshake cannot detect that, because the new cluster has no identity yet. Suppose that this node recorded
     // the old node 2's incarnation. It would then refuse the new cluster's node 2, as a node that has lost its data.
-    if (identity.clusterIdentity === null && meant !== undefined && meant !== identity.incarnation) {
+    if (identity.clusterIdentity === null && expected !== undefined && expected !== identity.incarnation) {
       throw new UnavailableError("it has another data directory than the caller knows");
     }
 
-    const own = { incarnation: identity.incarnation, isRefused: wasRefused(state) };
-    const reply = needsListing(state) ? { ...own, isJoining: true } : own;
+    const aboutThisNode = {
+      incarnation: identity.incarnation,
+      isRefused: wasRefused(state),
+      ...(needsListing(state) && { isJoining: true }),
+    };
     // A node that waits to be added knows nothing, and must not help to begin a cluster.
     if (state.name === "waiting" || state.name === "rejoining") {
-      return { ...reply, known: { incarnation, metFresh: false } };
+      return { ...aboutThisNode, known: { incarnation, metFresh: false } };
     }
     if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${config.myid}`);
 
@@ -470,7 +490,7 @@ export class Joining {
         ? { incarnation: listedIncarnation, metFresh: false }
         : await identity.meet(id, incarnation, replace);
     if (known.incarnation !== incarnation) this.#reportReturn(id, incarnation);
-    return { ...reply, known };
+    return { ...aboutThisNode, known };
   }
 
   /** A peer with a changed data directory keeps retrying, so this logs only once per directory. */

@@ -7,12 +7,8 @@ import type { MemberList } from "../../../consensus/index.js";
 import { makeService, type Caller } from "../../../labrpc/index.js";
 import { realRuntime, SeededRandom } from "../../../runtime/index.js";
 import { resolveNode, type ResolvedNode } from "../../../server/config/config.js";
-import {
-  AdmissionFilter,
-  seekAdmission,
-  type AdmissionOptions,
-  type AdmissionPeer,
-} from "../../../server/identity/admission.js";
+import { AdmissionFilter } from "../../../server/identity/admission.js";
+import { seekAdmission, type AdmissionOptions, type AdmissionPeer } from "../../../server/identity/seek-admission.js";
 import { Identity } from "../../../server/identity/identity.js";
 import { startNode } from "../../../server/index.js";
 import { wasRefused } from "../../../server/identity/member-state.js";

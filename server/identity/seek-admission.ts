@@ -1,0 +1,217 @@
+// How a node with a new data directory gets admitted, and how an admitted node meets its remaining peers. Both use the
+// RPC `Meet`, in which two nodes exchange their incarnations. admission.ts explains why, and defines the terms.
+
+import { Members } from "../../consensus/index.js";
+import type { Clock } from "../../runtime/index.js";
+import { DiskFullError } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import type { MeetReply } from "../protocol/admin.js";
+import type { NodeStatus } from "../protocol/status.js";
+import { DataLostError, displace } from "./admission.js";
+import type { Identity } from "./identity.js";
+import { takesPart } from "./member-state.js";
+import { prepareOverwrite, type CatchUpTarget, type OverwriteOptions } from "./overwrite.js";
+
+/**
+ * A peer's reply to `Meet`. Its field `known` is the peer's
+ * record of the caller. The incarnation of a peer that `isJoining` is not recorded, because only the member lists say
+ * whether it counts.
+ */
+export type Meeting = MeetReply & { readonly isJoining?: boolean };
+
+/** The operations that admission needs on one peer. */
+export interface AdmissionPeer {
+  readonly id: number;
+  /** Sends `Meet`. With `replace`, the peer overwrites the incarnation that it has recorded for this node. */
+  readonly meet: (replace: boolean) => Promise<Meeting | null>;
+  /** Whether there is a connection to the peer, which proves that it is running. */
+  readonly isConnected: () => boolean;
+}
+
+/** The peers to meet in one round of admission. */
+export interface Round {
+  readonly peers: readonly AdmissionPeer[];
+  /** Their instance id, which tells a restored cluster from the original. */
+  readonly instanceId: string | null;
+}
+
+export interface AdmissionOptions extends OverwriteOptions {
+  readonly identity: Identity;
+  readonly peers: readonly AdmissionPeer[];
+  /**
+   * Asks the cluster about its members before each round (../membership/joining.ts). Without it, every round meets
+   * `peers`. It resolves to null to skip the round, because only a change of members can admit this node. Once such a
+   * change has happened, it admits the node itself, which ends `seekAdmission`.
+   */
+  readonly nextRound?: () => Promise<Round | null>;
+  /** Whether one of `peers` is still a member. */
+  readonly isMember?: (id: number) => boolean;
+  readonly statusOf: (id: number) => Promise<NodeStatus | null>;
+
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+export const LACKS_MAJORITY =
+  "the nodes that still have their data are not a majority, so a copy could be incomplete; restore the directory of " +
+  "another node";
+
+const RETRY_INTERVAL_MS = 100;
+/** How often a node that waits to be added asks its peers. */
+const WAITING_INTERVAL_MS = 250;
+/** A peer counts as absent if it has no connection after this long, which covers several attempts to connect. */
+const ABSENT_MS = 1000;
+
+/**
+ * Returns `tryPersist`, through which admission and joining write node.json, so that a full disk only delays them.
+ * `tryPersist` runs a write and resolves to whether it succeeded. If the disk is full, it logs that once and resolves
+ * to false, and the caller retries later. After `signal` is aborted it writes nothing.
+ */
+export function diskFullGuard({
+  logger,
+  signal,
+}: Pick<AdmissionOptions, "logger" | "signal">): (act: () => Promise<unknown>) => Promise<boolean> {
+  let isReported = false;
+  return async (act) => {
+    if (signal.aborted) return false;
+    try {
+      await act();
+      isReported = false;
+      return true;
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+      if (!isReported) logger.error({ err: error }, "the disk is full: this node cannot persist its known peers");
+      isReported = true;
+      return false;
+    }
+  };
+}
+
+/**
+ * Decides whether a node with a new data directory may vote, by asking its peers whether they know it under another
+ * incarnation. Each peer persists the incarnation before it replies. If any peer knows another one, the node is
+ * refused, also after a restart. Otherwise it is admitted in two cases:
+ *
+ * - All peers have replied. This is a node that starts for the first time.
+ * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other
+ *   peers are absent. This is a new cluster, some of whose nodes may never have started.
+ *
+ * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node
+ * is admitted or the signal is aborted.
+ * @throws DataLostError
+ */
+export async function seekAdmission(options: AdmissionOptions): Promise<void> {
+  const { identity, clock, logger, signal } = options;
+  const { state } = identity;
+  if (state.name === "data-lost") throw new DataLostError(identity.directory, state.by);
+
+  // Whether this node was started with `replaceLostData`, and so wants its peers to accept its new incarnation.
+  const wantsReplacement = state.name === "replacing";
+  const tryPersist = diskFullGuard(options);
+  const catchUpTargets = new Map<string, CatchUpTarget>();
+  const absentFrom = clock.now() + ABSENT_MS;
+  const logged = new Set<string>();
+  const defaultRound: Round = { peers: options.peers, instanceId: null };
+  while (!signal.aborted) {
+    const round = options.nextRound === undefined ? defaultRound : await options.nextRound();
+    if (signal.aborted || takesPart(identity.state)) return;
+    if (round === null) {
+      await clock.sleep(WAITING_INTERVAL_MS);
+      continue;
+    }
+    const { peers, instanceId } = round;
+    const members = new Members([options.myid, ...peers.map(({ id }) => id)], options.myid);
+
+    // Meet the peers. A node that replaces lost data asks them to overwrite its old incarnation, but only once their
+    // statuses show that this is safe.
+    const statuses = await Promise.all(wantsReplacement ? peers.map(({ id }) => options.statusOf(id)) : []);
+    const intact = peers.filter((_, i) => statuses[i]?.isAdmitted);
+    const hasIntactMajority = members.isMajority(intact.length);
+    const asksToOverwrite =
+      wantsReplacement && hasIntactMajority && (await prepareOverwrite(options, statuses, catchUpTargets));
+    const replies = await Promise.all(peers.map(({ meet }) => meet(asksToOverwrite)));
+    if (signal.aborted) return;
+
+    // Record the peers' incarnations, and count the replies.
+    let answered = 0;
+    let absent = 0;
+    // The number of peers that were fresh (not admitted yet) when they met this node, and have not been refused.
+    let fresh = 0;
+    // The id of a peer that knows another incarnation of this node.
+    let witness: number | null = null;
+    for (const [i, { id, isConnected }] of peers.entries()) {
+      const reply = replies[i] ?? null;
+      if (reply === null && !isConnected() && clock.now() >= absentFrom) absent++;
+      if (reply === null) continue;
+      const isRecorded = await tryPersist(() => record(identity, id, reply));
+      if (!isRecorded) continue;
+
+      answered++;
+      if (reply.known.incarnation !== identity.incarnation) {
+        witness = id;
+      } else if (reply.known.metFresh && !reply.isRefused) {
+        fresh++;
+      }
+    }
+    if (signal.aborted) return;
+
+    // Refuse this node if it has lost data, and was not told to replace them.
+    if (witness !== null && !wantsReplacement) {
+      const by = witness;
+      await tryPersist(() => identity.advance({ type: "contradicted", by }));
+      throw new DataLostError(identity.directory, by);
+    }
+
+    // Admit this node in the two cases above. A node that replaces lost data needs replies from all peers.
+    const isNewCluster = !wantsReplacement && members.isMajority(1 + fresh) && answered + absent === peers.length;
+    const isConfirmed = witness === null && (answered === peers.length || isNewCluster);
+    if (isConfirmed) {
+      // A new node.json has the newest cluster version that this node supports. But an incarnation is overwritten only
+      // at version 1, so in that case the node corrects its record.
+      const learned = asksToOverwrite ? { instanceId, clusterVersion: 1 } : { instanceId };
+      const isAdmitted = await tryPersist(() => identity.advance({ type: "confirmed" }, learned));
+      if (isAdmitted) {
+        logger.info({ answered, fresh }, "this node may vote");
+        return;
+      }
+    }
+
+    // Otherwise log, once, what this node waits for. It is an error if waiting cannot help: every peer has answered,
+    // but too few of them still have their data.
+    const what = witness === null ? "confirm that this node is new" : "accept that this node replaces its lost data";
+    const lacksMajority =
+      witness !== null && answered === peers.length && !statuses.includes(null) && !hasIntactMajority;
+    const text = lacksMajority ? LACKS_MAJORITY : `waiting for other nodes to ${what}`;
+    if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length }, text);
+    logged.add(text);
+    await clock.sleep(RETRY_INTERVAL_MS);
+  }
+}
+
+/** Persists the incarnation in the reply of peer `id`, unless another one is already recorded. */
+async function record(identity: Identity, id: number, { incarnation, isJoining }: Meeting): Promise<void> {
+  if (isJoining !== true) await identity.meet(id, incarnation, /* replace */ false);
+}
+
+/**
+ * Introduces an admitted node to all peers, including those that it has never met. No consensus message passes between
+ * two nodes until they have met.
+ * @throws DataLostError
+ */
+export async function introduce(options: AdmissionOptions): Promise<void> {
+  const { identity, peers, clock, signal } = options;
+  const tryPersist = diskFullGuard(options);
+  const untilMet = async ({ id, meet }: AdmissionPeer): Promise<void> => {
+    while (!signal.aborted && options.isMember?.(id) !== false) {
+      const reply = await meet(/* replace */ false);
+      const isRecorded = reply !== null && (await tryPersist(() => record(identity, id, reply)));
+      if (isRecorded) {
+        if (reply.known.incarnation !== identity.incarnation) throw displace(identity, id);
+        return;
+      }
+      await clock.sleep(RETRY_INTERVAL_MS);
+    }
+  };
+  await Promise.all(peers.map(untilMet));
+}
