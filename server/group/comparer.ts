@@ -4,6 +4,9 @@
 // that entry, and then asks the other voters for their digests. Each replica judges only itself, so a wrong leader has
 // no more say than a follower. A replica that was copied from another counts as one with its source: see lineage.ts.
 //
+// The verdict on a replica is "agrees" or "differs" if a majority shares a digest. Without such a majority, it is
+// "conflict" if some digests differ, and "unconfirmed" if none do.
+//
 // A comparison is "urgent" if an operator has asked for it. It then hashes faster, and also checks the node's files.
 // Values that are overwritten during a comparison stay in memory until it ends.
 
@@ -98,8 +101,10 @@ export class Comparer {
     this.#log = options.replica.raft;
     options.replica.state[Internal.onCompare] = (index, isUrgent) => this.#onEntry(index, isUrgent);
     this.service = makeService(REPLICA_SERVICE, {
-      // The argument is `isUrgent`, which defaults to true.
-      Compare: async (args) => [await this.#propose(!Array.isArray(args) || args[0] !== false)],
+      Compare: async (args) => {
+        const [isUrgent = true] = Array.isArray(args) ? (args as unknown[]) : [];
+        return [await this.#propose(isUrgent !== false)];
+      },
       Sources: () => [options.lineage.sources],
       Digest: (args) => {
         const [index] = Array.isArray(args) ? (args as unknown[]) : [];
@@ -110,18 +115,20 @@ export class Comparer {
   }
 
   status(): ComparisonStatus | null {
-    // Show the pinned comparison if there is one, it has not failed, and its time is not over.
-    const pinned = this.#pinned;
-    const showsPinned = pinned?.comparison.failure === null && this.#options.clock.now() < pinned.untilMs;
-    const shown = showsPinned ? pinned.comparison : this.#latest;
+    const shown = this.#stillPinned() ?? this.#latest;
     return shown && { ...shown };
+  }
+
+  #stillPinned(): Comparison | null {
+    if (this.#pinned === null) return null;
+    const { comparison, untilMs } = this.#pinned;
+    return comparison.failure === null && this.#options.clock.now() < untilMs ? comparison : null;
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#cancel.abort();
-    // Now that `#isStopped` is set, this only clears the timer.
-    this.schedule();
+    this.#clearTimer();
   }
 
   /** Asks the leader for a comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
@@ -186,7 +193,7 @@ export class Comparer {
   /** Restarts the timer after which this node begins a comparison if it leads. */
   schedule(minPauseMs = 0): void {
     const { clock, intervalMs, replica } = this.#options;
-    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    this.#clearTimer();
     if (intervalMs === 0 || this.#isStopped || !replica.state.isComparable) return;
     this.#timer = clock.setTimeout(
       () => {
@@ -199,6 +206,10 @@ export class Comparer {
     );
   }
 
+  #clearTimer(): void {
+    if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
+  }
+
   /** Resolves to null if this node does not lead, or if a node of an older release might not know the entry. */
   async #propose(isUrgent: boolean): Promise<number | null> {
     const { replica } = this.#options;
@@ -208,16 +219,13 @@ export class Comparer {
 
   /** Runs inside `apply`, where the state is exactly that of the entry. */
   #onEntry(index: number, isUrgent: boolean): void {
-    const { group, logger, replica } = this.#options;
-    // A background comparison is skipped in two cases:
-    // - The replica is caught up, and still hashing for the previous comparison. Otherwise it might never finish any.
-    // - The replica is replaying its log, and this is an old entry. A quiet log may hold thousands of them.
-    const isSkipped = replica.isCaughtUp ? this.#latest?.isDone === false : index < this.#log.status().commitIndex;
-    if (this.#isStopped || (!isUrgent && isSkipped)) return;
+    const { group, logger } = this.#options;
+    if (this.#isStopped || (!isUrgent && this.#skipsInBackground(index))) return;
 
     // This comparison replaces the previous one.
     this.#cancel.abort();
-    const { signal } = (this.#cancel = new AbortController());
+    this.#cancel = new AbortController();
+    const { signal } = this.#cancel;
     const comparison: Comparison = {
       index,
       digest: null,
@@ -238,9 +246,18 @@ export class Comparer {
     });
   }
 
+  /** Whether this replica skips a comparison at entry `index` that is not urgent. */
+  #skipsInBackground(index: number): boolean {
+    // While it replays its log, a replica skips the old entries. A quiet log may hold thousands of them.
+    if (!this.#options.replica.isCaughtUp) return index < this.#log.status().commitIndex;
+    // Otherwise it lets the previous comparison finish, or it might never finish any.
+    return this.#latest?.isDone === false;
+  }
+
   /**
    * Hashes the state, and then does two things in parallel. `finish` completes this replica's own work, and `#judge`
-   * compares the digest with those of the other voters. A state that cannot be compared is neither hashed nor judged.
+   * compares the digest with those of the other voters. So a comparison may be `isDone` before it has a verdict. A
+   * state that cannot be compared is neither hashed nor judged.
    */
   async #compare(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<void> {
     const { clock, replica, scrub } = this.#options;
@@ -253,7 +270,9 @@ export class Comparer {
       if (isUrgent && !signal.aborted) this.#pinned = { comparison, untilMs: clock.now() + RESULT_MS };
       this.schedule(isUrgent ? RESULT_MS : 0);
     };
-    await Promise.all([finish(), hashing?.then((digest) => this.#judge(comparison, digest, signal))]);
+    const finishing = finish();
+    const judging = hashing?.then((digest) => this.#judge(comparison, digest, signal));
+    await Promise.all([finishing, judging]);
   }
 
   async #hash(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<string> {
@@ -281,31 +300,35 @@ export class Comparer {
    * because it may restart and replay the entry.
    */
   async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
-    const { group, logger, onConfirmed, onDiverged, replica } = this.#options;
+    const { onConfirmed, onDiverged, replica } = this.#options;
     const { index } = comparison;
-    // Below cluster version 4, a copy counts towards a majority like any other replica.
-    const countsCopies = !supports(replica.versions.cluster, "independentWitnesses");
+    // In a cluster without this feature, a copy has a vote of its own, so a majority need not be conclusive.
+    const trustsAnyMajority = !supports(replica.versions.cluster, "independentWitnesses");
 
-    // The callback runs after each round of polls. It records the verdict so far, and returns whether to stop.
-    const result = await this.collect(index, signal, (found) => {
+    // Records the verdict after a round of polls, and returns whether to stop.
+    const onRound = (found: Digests): boolean => {
       const { digests, voters, majority, isPending, isSilent } = found;
-      const trustedDigest = found.isConclusive || countsCopies ? majorityDigest(digests, voters) : undefined;
+      const trustedDigest = found.isConclusive || trustsAnyMajority ? majorityDigest(digests, voters) : undefined;
       const verdict = verdictOn(digest, digests, trustedDigest);
       const isFinal = verdict === "agrees" || verdict === "differs";
       if (!isFinal && isPending) return false;
 
       const isNewConflict = verdict === "conflict" && comparison.verdict !== verdict;
-      if (isNewConflict) {
-        const what = `the replicas differ at entry ${index}, and no majority agrees, so none is rebuilt`;
-        const copies =
-          majority.length > 0 ? ` (nodes ${majority.join(", ")} agree, but a copy and its source count once)` : "";
-        logger.error({ group, index }, `${what}${copies}; start all voters, and run "kvraft verify"`);
-      }
+      if (isNewConflict) this.#logConflict(index, majority);
       comparison.verdict = verdict;
       return isFinal || !isSilent;
-    });
+    };
+    const result = await this.collect(index, signal, onRound);
 
     if (comparison.verdict === "differs") onDiverged(index, result.majority);
     if (comparison.verdict === "agrees" && result.isConclusive) onConfirmed(index);
+  }
+
+  #logConflict(index: number, majority: readonly number[]): void {
+    const { group, logger } = this.#options;
+    const what = `the replicas differ at entry ${index}, and no majority agrees, so none is rebuilt`;
+    const copies =
+      majority.length > 0 ? ` (nodes ${majority.join(", ")} agree, but a copy and its source count once)` : "";
+    logger.error({ group, index }, `${what}${copies}; start all voters, and run "kvraft verify"`);
   }
 }

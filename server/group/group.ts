@@ -109,47 +109,34 @@ export class Group {
   /** Starts the group. @throws StateMachineError */
   constructor(options: GroupOptions) {
     const durable = options.storage?.durable ?? null;
-    const { name, runtime, logger, observer, space, state } = options;
-    const { ids, myid, ends, members, admission, isFenced } = options.peers;
+    const { name, runtime, space, state } = options;
+    const { ids, myid, members, admission, isFenced } = options.peers;
     const { engine, config, logLimits, maxFrameBytes } = options.consensus;
     this.name = name;
     this.#options = options;
     this.#durable = durable;
 
-    // Create the parts that move leadership. They get the engine lazily, because it does not exist yet.
-    this.preference = new LeaderPreference(() => this.raft, {
-      group: name,
-      clock: runtime.clock,
-      logger,
-      onPause: options.peers.announcePause,
-    });
-    this.resignation = new Resignation(() => this.raft, {
-      group: name,
-      myid,
-      clock: runtime.clock,
-      logger,
-      onResign: () => this.preference.pause(),
-      transferTimeoutMs: config.electionTimeoutMaxMs,
-    });
+    // These two parts get the engine lazily, because it does not exist yet.
+    this.preference = this.#newPreference();
+    this.resignation = this.#newResignation();
 
     // Prepare the options that both kinds of group pass to their replicated service.
     this.#memory = durable === null ? new Persister() : null;
     this.localEnd = localEnd(this.servers.peer);
-    // `wrappers` wrap the storage, the engine and the state machine. A test may pass its own as `options.watcher`. The
-    // default ones measure latencies, and report them to `observer`, which keeps the node's metrics.
-    const wrappers: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));
+    const wrappers = wrappersOf(options);
     const { keptLogBytes, maxLogEntries } = logLimits;
     const makeLog = engine.make;
     const storage = this.#withEvents(durable ?? (this.#memory as Persister));
     const serviceOptions = {
-      // These are placeholders that only give the number of servers. The engine gets the real endpoints from the
-      // function `endOf` in `members`.
+      // Only the length of `servers` is used. The members can change, so the engine looks each endpoint up with
+      // `members.endOf`.
       servers: ids.map(() => this.localEnd),
       ...members,
       me: ids.indexOf(myid),
       ids,
       persister: wrappers?.storage(storage, durable) ?? storage,
       ...options.service,
+      // Each snapshot writes the whole state, so the log may grow as large as the state before the next one.
       growsWithState: true,
       // On a nearly full disk, the node compacts the log in its own way instead of taking a plain snapshot.
       [Internal.compactInstead]: () => space.compactIfTight(name),
@@ -160,6 +147,7 @@ export class Group {
       onFailure: (error: Error) => this.#onFailure(error),
       onFollowerDataLoss: (server: number, index: number) => this.#onFollowerDataLoss(server, index),
       onBadSnapshot: (server: number, index: number) => this.integrity.onBadSnapshot(server, index),
+      // The option `watch` wraps the state machine. It has nothing to do with watches on keys.
       ...(wrappers && { watch: <E, R>(replicated: Replicated<E, R>) => wrappers.state(replicated) }),
     };
 
@@ -175,11 +163,7 @@ export class Group {
         maxWatches,
         ttlIgnoresDowntime,
       });
-      this.kv.onShards = () => {
-        for (const listener of this.#shardListeners) listener();
-      };
-      this.kv.isDiskFull = () => space.refusesWrites(name);
-      this.kv.diskRoom = () => space.roomFor(name);
+      this.#setStoreHooks(this.kv);
       this.own = null;
       this.#serveStore(this.kv, state.audit);
     } else {
@@ -187,12 +171,7 @@ export class Group {
       const { isOpen: isOpenToClients, addsNoData = () => false, ...settings } = state.settings;
       this.kv = null;
       this.own = startService({ ...serviceOptions, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
-      // `stepFor` returns the middleware that holds back writes while the disk is full, except those that add no data.
-      const service = this.suspension.forClients(
-        this.own[HANDLERS].serve({ checkSpace: space.stepFor<unknown>(name, addsNoData) }),
-      );
-      this.servers.peer.addService(service);
-      if (isOpenToClients) this.servers.client.addService(forwarding(service, ends));
+      this.#serveCustom(this.own, { isOpenToClients, addsNoData });
     }
     this.stateMachine = state.kind === "custom" ? state.stateMachine : undefined;
 
@@ -217,24 +196,57 @@ export class Group {
     }
 
     // Set up the checks of the replica's files and state.
-    const endOf = (id: number): ClientEnd | undefined => (id === myid ? this.localEnd : ends.get(id));
-    this.integrity = new Integrity({
-      ...options.integrity,
+    this.integrity = this.#newIntegrity();
+    this.servers.peer.addService(this.integrity.service);
+    const hasConflict = (): boolean => this.integrity.status().comparison?.verdict === "conflict";
+    if (this.kv !== null) this.servers.peer.addService(this.kv.servePeers({ endOf: this.#endOf, hasConflict }));
+  }
+
+  #newPreference(): LeaderPreference {
+    const { name, runtime, logger, peers } = this.#options;
+    return new LeaderPreference(() => this.raft, {
       group: name,
-      myid,
+      clock: runtime.clock,
+      logger,
+      onPause: peers.announcePause,
+    });
+  }
+
+  #newResignation(): Resignation {
+    const { name, runtime, logger, peers, consensus } = this.#options;
+    return new Resignation(() => this.raft, {
+      group: name,
+      myid: peers.myid,
+      clock: runtime.clock,
+      logger,
+      onResign: () => this.preference.pause(),
+      transferTimeoutMs: consensus.config.electionTimeoutMaxMs,
+    });
+  }
+
+  #newIntegrity(): Integrity {
+    const { name, runtime, logger, peers, integrity, service, state, storage } = this.#options;
+    return new Integrity({
+      ...integrity,
+      group: name,
+      myid: peers.myid,
       replica: this.service,
-      storage: options.storage,
+      storage,
       // A `maxRaftState` of -1 turns snapshots off.
-      takesSnapshots: options.service.maxRaftState !== -1,
+      takesSnapshots: service.maxRaftState !== -1,
+      // The system group (`USERS_GROUP`) runs as a custom state machine too, but its code is not the program's.
       isCustom: state.kind === "custom" && name !== USERS_GROUP,
-      endOf,
+      endOf: this.#endOf,
       clock: runtime.clock,
       logger,
     });
-    this.servers.peer.addService(this.integrity.service);
-    const hasConflict = (): boolean => this.integrity.status().comparison?.verdict === "conflict";
-    if (this.kv !== null) this.servers.peer.addService(this.kv.servePeers({ endOf, hasConflict }));
   }
+
+  /** Returns the RPC endpoint of a member's replica, including this node's own. */
+  readonly #endOf = (id: number): ClientEnd | undefined => {
+    const { myid, ends } = this.#options.peers;
+    return id === myid ? this.localEnd : ends.get(id);
+  };
 
   /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */
   get service(): NodeShardServer | AnyService {
@@ -247,8 +259,9 @@ export class Group {
 
   /** Whether this node's replica holds a shard map. */
   get holdsMap(): boolean {
-    // `kv.group` is the group's state machine. It has a slot for each shard, and the map has a slot like a shard.
-    return this.kv?.group.slots.has(MAP_SHARD) === true;
+    const store = this.kv?.group;
+    // The store has a slot for each shard, and the map has a slot like a shard.
+    return store?.slots.has(MAP_SHARD) === true;
   }
 
   /**
@@ -305,6 +318,7 @@ export class Group {
     const { state, runtime } = this.#options;
     const capacity = state.kind === "kv" ? groupCapacityOf(state.settings, runtime) : undefined;
     const { read, write } = this.#answered;
+    // The list `inEffect` is the one by which votes are counted: the `latest` in Raft, and the `committed` in Paxos.
     const { committed, latest, inEffect = latest } = this.raft.members();
     const isMeasured = kv !== null && this.#options.observer !== undefined;
     return {
@@ -389,18 +403,46 @@ export class Group {
     });
   }
 
+  /** Connects the key/value server to the listeners of `onShards`, and to the node's disk space. */
+  #setStoreHooks(kv: NodeShardServer): void {
+    const { name, space } = this.#options;
+    kv.onShards = () => {
+      for (const listener of this.#shardListeners) listener();
+    };
+    kv.isDiskFull = () => space.refusesWrites(name);
+    kv.diskRoom = () => space.roomFor(name);
+  }
+
+  /** Offers a custom state machine to peers, and to clients if it is open to them. */
+  #serveCustom(
+    custom: AnyService,
+    {
+      isOpenToClients,
+      addsNoData,
+    }: { isOpenToClients: boolean | undefined; addsNoData: (command: unknown) => boolean },
+  ): void {
+    const { name, peers, space } = this.#options;
+    // This middleware holds back writes while the disk is full, except those that add no data.
+    const checkSpace = space.stepFor(name, addsNoData);
+    const service = this.suspension.forClients(custom[HANDLERS].serve({ checkSpace }));
+    this.servers.peer.addService(service);
+    if (isOpenToClients) this.servers.client.addService(forwarding(service, peers.ends));
+  }
+
   /**
    * Offers the key/value store to peers and to clients, behind middleware that measures requests and checks the disk
    * space. Calls from clients are also audited. `handlers` builds an RPC service from such steps, and fixes their
    * order.
    */
-  #serveStore({ group, [HANDLERS]: handlers }: NodeShardServer, audit: AuditLog | undefined): void {
+  #serveStore(kv: NodeShardServer, audit: AuditLog | undefined): void {
+    const store = kv.group;
+    const handlers = kv[HANDLERS];
     const { name, space, observer } = this.#options;
-    const checkSpace = space.stepFor(name, (command: WriteOp) => addsNoKeys(command, group));
+    const checkSpace = space.stepFor(name, (command: WriteOp) => addsNoKeys(command, store));
     const steps = { measure: observer && this.#measure, checkSpace };
     const audits = audit && {
-      auditLeases: auditLeases(name, group, audit),
-      auditShards: auditShards(name, group, audit),
+      auditLeases: auditLeases(name, store, audit),
+      auditShards: auditShards(name, store, audit),
     };
     this.servers.peer.addService(this.suspension.forClients(handlers.serve(steps)));
     this.servers.client.addService(this.suspension.forClients(handlers.serve({ ...steps, ...audits })));
@@ -419,6 +461,14 @@ export class Group {
     this.#answered[request.kind].add(reply[0] === Status.ok ? reply[OkReplyAt.answers].length : 0, ms);
     return reply;
   };
+}
+
+/**
+ * Returns the hooks that wrap a group's storage, engine and state machine. A test may pass its own. The default ones
+ * measure latencies for the node's metrics, and a node without metrics needs none.
+ */
+function wrappersOf({ watcher, observer, runtime }: GroupOptions): GroupWatcher | undefined {
+  return watcher ?? (observer && new GroupWatch(runtime.clock, observer));
 }
 
 export function groupDirectory(dataDir: string, id: number, group: string): string {

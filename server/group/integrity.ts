@@ -20,8 +20,11 @@ import { Rebuilder, type RebuilderOptions } from "./rebuilder.js";
 import { Scrubber, type ScrubberOptions } from "./scrubber.js";
 import type { GroupStorage } from "./storage.js";
 
+/** How an operator's request waits for a leader that can begin a comparison. */
 const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
+/** How a rebuilt replica retries its request for the comparison that confirms it. */
 const CONFIRM_WAIT = { intervalMs: 1000, timeoutMs: 60_000 };
+/** How a copy retries asking its source from which nodes that one was copied. */
 const SOURCES_WAIT = { intervalMs: 1000, timeoutMs: 10_000 };
 /**
  * The comparison that confirms a rebuild waits this long, because a replica that is still busy with the previous one
@@ -59,9 +62,9 @@ export class Integrity {
   #unconfirmedRebuilds = 0;
   /**
    * How often this replica has differed from the majority without being rebuilt (see `#onDiverged`), and the log index
-   * of the last such comparison.
+   * of the last such comparison, if any.
    */
-  readonly #unrepaired = { count: 0, index: 0 };
+  readonly #unrepaired: { count: number; index: number | null } = { count: 0, index: null };
   #badSnapshots = 0;
 
   constructor(options: IntegrityOptions) {
@@ -69,31 +72,40 @@ export class Integrity {
     this.#options = options;
     this.#lineage = storage?.lineage ?? new Lineage(null);
 
-    // The parts below get this function too, so it is both a field and a local. -1 is no node's id, so without a leader
-    // it does nothing.
-    const logNoop = (this.logNoop = async (): Promise<unknown> => {
-      const leader = options.endOf(replica.raft.leaderHint() ?? -1);
-      // Closing a session that was never opened adds an entry and changes nothing.
-      return leader?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
-    });
+    const logNoop = async (): Promise<unknown> => {
+      const leader = replica.raft.leaderHint();
+      if (leader === null) return undefined;
+      // The service has no no-op command, but closing a session that was never opened adds an entry and changes
+      // nothing.
+      return options.endOf(leader)?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
+    };
+    this.logNoop = logNoop;
 
     // A node without persistence has no files, and so no scrubber.
-    const durable = storage?.durable as ScrubberOptions["storage"] | undefined;
-    const scrubber = (this.#scrubber = durable && new Scrubber({ ...options, storage: durable, logNoop }));
-    if (storage !== null) storage.durable.onDamage = (error) => scrubber?.onDamage(error);
+    if (storage !== null) {
+      // A node's own storage always has the optional methods for scrubbing.
+      const files = storage.durable as ScrubberOptions["storage"];
+      const scrubber = new Scrubber({ ...options, storage: files, logNoop });
+      storage.durable.onDamage = (error) => scrubber.onDamage(error);
+      this.#scrubber = scrubber;
+    }
 
-    const comparer = (this.#comparer = new Comparer({
+    this.#comparer = new Comparer({
       ...options,
-      scrub: async (onRead) => ((await scrubber?.scrubNow(onRead)) ?? 0) + ((await options.scrubOthers?.()) ?? 0),
+      scrub: async (onRead) => {
+        const inGroup = (await this.#scrubber?.scrubNow(onRead)) ?? 0;
+        const elsewhere = (await options.scrubOthers?.()) ?? 0;
+        return inGroup + elsewhere;
+      },
       lineage: this.#lineage,
       onConfirmed: (index) => this.#onConfirmed(index),
       onDiverged: (index, majority) => this.#onDiverged(index, majority),
-    }));
+    });
 
-    const replaceFiles = (): Promise<void> => scrubber?.replaceAll() ?? replica.snapshot();
+    const replaceFiles = (): Promise<void> => this.#scrubber?.replaceAll() ?? replica.snapshot();
     this.#rebuilder = new Rebuilder({
       ...options,
-      comparer,
+      comparer: this.#comparer,
       logNoop,
       replaceFiles,
       onCopied: (node, index) => this.#onCopied(node, index),
@@ -153,8 +165,9 @@ export class Integrity {
 
   status(): Pick<GroupStatus, "comparison" | "isRebuilding" | "rebuilds" | "badSnapshots"> {
     const comparison = this.#comparer.status();
+    const differsAgain = comparison !== null && comparison.index === this.#unrepaired.index;
     return {
-      comparison: comparison?.index === this.#unrepaired.index ? { ...comparison, differsAgain: true } : comparison,
+      comparison: differsAgain ? { ...comparison, differsAgain: true } : comparison,
       isRebuilding: this.#options.replica.isRebuilding,
       // Despite its name, `rebuilds` counts each time that the replica has diverged, even if it was not rebuilt.
       rebuilds: this.#rebuilder.count + this.#unrepaired.count,
@@ -235,8 +248,10 @@ export class Integrity {
       if (this.#unconfirmedRebuilds !== 1) return true;
 
       // Otherwise retry until no comparison is running here, and a leader has accepted a new, non-urgent one.
-      const isIdle = this.#comparer.status()?.isDone !== false;
-      return isIdle && (await this.#comparer.request(false)) !== null;
+      const latest = this.#comparer.status();
+      if (latest !== null && !latest.isDone) return false;
+      const index = await this.#comparer.request(/* isUrgent */ false);
+      return index !== null;
     });
   }
 }

@@ -40,7 +40,7 @@ export interface PreferenceOptions {
 export function makePreferenceService(groups: ReadonlyMap<string, { readonly preference: LeaderPreference }>): Service {
   return makeService(PREFERENCE_SERVICE, {
     Pause: (group: string) => {
-      groups.get(group)?.preference.followPause();
+      groups.get(group)?.preference.pauseLocally();
       return {};
     },
   });
@@ -74,12 +74,12 @@ export class LeaderPreference {
   /** Call it before this node gives up leadership at an operator's request, or because of a disk problem. */
   pause(): void {
     if (!this.#getLog().getState().isLeader) return;
-    this.followPause();
+    this.pauseLocally();
     this.#options.onPause?.();
   }
 
-  /** Call it when the leader has paused the preference. */
-  followPause(): void {
+  /** Pauses the preference without telling the peers. A follower calls it when the leader has paused. */
+  pauseLocally(): void {
     this.#pausedAtMs = this.#options.clock.now();
     this.#pauseFor(PAUSE_MS);
   }
@@ -125,8 +125,10 @@ export class LeaderPreference {
     if (notReady({ ...node, groups: { [this.#options.group]: replica } }).length > 0) return false;
 
     if (prefersOthers(status.id, status.preferredLeaders)) return false;
-    // In `slow`, a null peer stands for the disk.
-    if ((status.diskSpace ?? "ok") !== "ok" || status.slow?.some(({ peer }) => peer === null)) return false;
+    if ((status.diskSpace ?? "ok") !== "ok") return false;
+    // `slow` lists what the node finds slow: its peers by id, and its own disk as null.
+    const hasSlowDisk = status.slow?.some(({ peer }) => peer === null);
+    if (hasSlowDisk) return false;
 
     // The node must be connected to every other one of `voters`. Its connections to further nodes do not matter.
     return status.peers.every(

@@ -80,6 +80,13 @@ interface Batch {
   isCounted: boolean;
 }
 
+/** A row is a stored log entry. It is undefined at an index that a write leaves unchanged. */
+function hasCommand(row: StorageWrite["rows"][0]): boolean {
+  if (row === undefined) return false;
+  const command = fieldsOf(row).at(-1) as Uint8Array;
+  return command.length > 0;
+}
+
 /** Measures a group's latencies on both sides of its engine: at the storage and at the state machine. */
 export class GroupWatch implements GroupWatcher {
   readonly #clock: Clock;
@@ -143,15 +150,12 @@ export class GroupWatch implements GroupWatcher {
     // A `firstIndex` of 0 means that the write has no entries.
     if (firstIndex === 0) return;
 
-    // A row is a stored log entry, whose last field holds the bytes of its command. An undefined row is an index that
-    // the write leaves unchanged.
-    const hasCommand = (row: StorageWrite["rows"][0]): boolean =>
-      row !== undefined && (fieldsOf(row).at(-1) as Uint8Array).length > 0;
-    const lastIndex = firstIndex + rows.findLastIndex(hasCommand);
+    const lastCommandAt = rows.findLastIndex(hasCommand);
 
     // A write at an index that was written before overwrites the log's tail. Stop timing the batches that reach there.
     while ((this.#batches.at(-1)?.lastIndex ?? 0) >= firstIndex) this.#batches.pop();
-    if (lastIndex >= firstIndex) this.#batches.push({ firstIndex, lastIndex, startedAt, isCounted: false });
+    if (lastCommandAt === -1) return;
+    this.#batches.push({ firstIndex, lastIndex: firstIndex + lastCommandAt, startedAt, isCounted: false });
   }
 
   /** Reports a batch's commit latency when its first command is applied, and drops the batch at its last command. */

@@ -81,7 +81,8 @@ export class Rebuilder {
     if (replica.isRebuilding) return;
     logger.error({ group }, `${why}; it serves nothing until it has copied the state of the majority`);
     this.#trusted = majority;
-    this.#rebuild(++this.count).catch(this.#report);
+    this.count++;
+    this.#rebuild(this.count).catch(this.#report);
   }
 
   /** `ordinal` is the value of `count` for this rebuild. */
@@ -159,10 +160,12 @@ export class Rebuilder {
    */
   readonly #holdCopy: CopyStore = async (index, bytes) => {
     const durable = this.#options.storage?.durable;
-    // The size of this replica's own snapshot serves as an estimate of the copy's size. `memoryBytes` is the size of
-    // the largest snapshot that the storage keeps in memory.
-    if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity)) {
-      return durable.take(index, bytes, /* isScratch */ true);
+    // `take` streams the bytes into a file of the storage.
+    if (durable?.take !== undefined) {
+      // The copy is about as large as this replica's own snapshot.
+      const expectedBytes = durable.stats().snapshotBytes;
+      const maxBytesInMemory = durable[Internal.paging]?.memoryBytes ?? Infinity;
+      if (expectedBytes > maxBytesInMemory) return durable.take(index, bytes, /* isScratch */ true);
     }
 
     const parts: Uint8Array[] = [];

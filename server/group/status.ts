@@ -49,10 +49,17 @@ export function storeStatus(status: KVServerStatus, capacity?: MemoryCapacity): 
   const { keys, bytes, heapBytes, historyBytes, limits, revision, sessions } = status;
   const orNull = (limit: number): number | null => (limit === Infinity ? null : limit);
   const maxBytes = orNull(maxBytesOf(status));
-  const sizes = { keys, maxKeys: orNull(limits.keys), bytes, maxBytes, heapBytes, historyBytes, revision, sessions };
+
   const expiryLagMs = Math.round(status.expiryLagMs ?? 0);
   return {
-    ...sizes,
+    keys,
+    maxKeys: orNull(limits.keys),
+    bytes,
+    maxBytes,
+    heapBytes,
+    historyBytes,
+    revision,
+    sessions,
     watches: status.watchers,
     expiryLagMs,
     ...(capacity && ownMemoryOf(status, capacity)),
@@ -70,8 +77,10 @@ function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<Sto
 
   // The leader decides how much change history every replica must keep. History beyond what this node has set aside
   // for it takes the room of keys.
-  const history = Math.min(status.historyBytes, status.limits.historyBytes ?? 0);
-  const excess = Math.max(0, history - capacity.historyBytes);
+  const historyLimit = status.limits.historyBytes ?? 0;
+  const mandatoryHistory = Math.min(status.historyBytes, historyLimit);
+  const roomForHistory = capacity.historyBytes;
+  const excess = Math.max(0, mandatoryHistory - roomForHistory);
 
   const byHeap = (status.heapBytes + excess) / capacity.heapBytes;
   // `uncountedBytes` is the memory that long text values take beyond their size in `bytes`.
@@ -81,18 +90,18 @@ function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<Sto
 
 /**
  * Returns which node's memory sets the store's size limit. The leader records that with the limits, as their "basis"
- * (../membership/shared-limits.ts). `keepsOldLimit` means that an upgraded store still has the limit of its leader
- * alone, because it was too large for a majority.
+ * (../membership/shared-limits.ts). The limit normally suits a majority of the voters. With `keepsOldLimit`, it suits
+ * only the leader, because the store was already larger when the cluster was upgraded to that rule.
  */
 function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | "keepsOldLimit"> {
-  const { [Internal.basis]: basis, heapBytes, stateBytes } = status.limits;
+  const { [Internal.basis]: basis, heapBytes: heapLimit, stateBytes: stateLimit } = status.limits;
   if (basis === undefined) return {};
   const kept = basis.keepsOldLimit ? { keepsOldLimit: true as const } : {};
   // Only the default limits bound the heap. Without that bound, a setting gives the limit, and no node's memory does.
-  if (heapBytes === undefined) return kept;
+  if (heapLimit === undefined) return kept;
 
-  // `maxBytesOf` is the size at which the store reaches either limit. It is below `stateBytes` if the heap fills first.
-  const isByHeap = maxBytesOf(status) < stateBytes;
+  // `maxBytesOf` is the size at which the store reaches either limit. It is below `stateLimit` if the heap fills first.
+  const isByHeap = maxBytesOf(status) < stateLimit;
   return {
     ...kept,
     limitedBy: isByHeap ? { node: basis.heapNode, kind: "heap" } : { node: basis.memoryNode, kind: "memory" },
@@ -100,13 +109,14 @@ function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | 
 }
 
 export function shardingStatus(server: NodeShardServer): ShardingStatus {
-  // A group can have two roles in a sharded store. If it serves shards, its `enrollment` has a tuple with the store's
-  // id and its own name. If it holds the shard map, `mapStoreId` is the store's id. Each is null without that role.
+  // A group can have two roles in a sharded store: it is enrolled to serve shards, or it holds the shard map.
   const { enrollment, mapOf: mapStoreId } = server.group;
+  const enrolledStoreId = enrollment?.member[ShardMemberAt.store];
   // A shard is "gone" once it has moved to another group.
   const held = server.shards().filter(({ state }) => state !== "gone");
   return {
-    store: enrollment?.member[ShardMemberAt.store] ?? mapStoreId ?? "",
+    // The id is "" if the group has neither role, or if its map has no configuration yet.
+    store: enrolledStoreId ?? mapStoreId ?? "",
     name: enrollment?.member[ShardMemberAt.name] ?? null,
     hasMap: mapStoreId !== null,
     ...(mapStoreId !== null && { blockedMoves: server.group.blockedMoves }),

@@ -100,9 +100,11 @@ export class Resignation {
    */
   handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
     const { myid } = this.#options;
-    // If this node is a majority by itself, it is the only voter, and no node can take over. Otherwise this node and
-    // its connected peers must be a majority, to elect the successor.
-    return this.transferWhile(timeoutMs, () => !this.#isMajority([myid]) && this.#isMajority([myid, ...connected()]));
+    const canElectSuccessor = (): boolean => {
+      const isOnlyVoter = this.#isMajority([myid]);
+      return !isOnlyVoter && this.#isMajority([myid, ...connected()]);
+    };
+    return this.transferWhile(timeoutMs, canElectSuccessor);
   }
 
   /** Transfers leadership, and gives up after `timeoutMs` or as soon as `hasTransferTarget` returns false. */

@@ -5,6 +5,9 @@
 // after their successors vote. Everyone therefore knows a remaining voter, and a removed machine may be switched off at
 // once, however many changes follow each other.
 //
+// A sharded store may span several clusters. Its shard map lists the addresses of each one, and is itself stored in a
+// group, possibly of another cluster. "The map's leader" is the leader of that group.
+//
 // - Clients follow the members with a long poll, whose next request acknowledges the last reply; see
 //   ../protocol/followers.ts. A client that hangs must not block the cluster, so the wait for clients is limited.
 // - The map's leader stores this cluster's new addresses, and then acknowledges them with the RPC `Receipt`. The
@@ -12,9 +15,10 @@
 //   no limit, because a cluster whose addresses the map has missed cannot be found again.
 // - If the cluster holds no shards, the wait for the map is limited. An operator may have taken such a cluster out of
 //   the store while the cluster was down, and then no acknowledgement will ever come.
-// - The removal of a living voter waits too. The other voters may have changed their addresses, so that a client knows
-//   only this voter's. This wait is limited for the map as well, so that a machine can be retired while the map is
-//   down.
+//
+// The removal of a living voter waits too, until the addresses of the remaining voters are known. Suppose that nodes 1
+// and 2 have moved, and node 3 is to be removed: a client that has missed the moves can reach only node 3. Here the
+// wait for the map is always limited, so that a machine can be retired while the map is down.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -40,7 +44,10 @@ export type AnnouncementParts = Pick<
   "id" | "access" | "clients" | "config" | "groups" | "logger" | "peers" | "runtime" | "transport"
 >;
 
-/** One node's reply to the RPC `Unaware`: which maps and clients have yet to learn a member's address. */
+/**
+ * One node's reply to the RPC `Unaware`. Its flags `map`, `idleMap` and `clients` each say that this party is still
+ * unaware of a member's address.
+ */
 interface UnawareReply {
   /** Whether the address is missing from a shard map of which this cluster holds shards. */
   readonly map: boolean;
@@ -112,19 +119,34 @@ export class Announcements {
   }
 
   /** Whether a learner may be promoted. */
-  allows(id: number, address: string): boolean {
+  allowsPromotion(id: number, address: string): boolean {
     return this.#inquire(`${id}=${address}`, { addresses: [address], mapTimeoutMs: Infinity });
   }
 
   /** Whether the living voters that `desired` lacks may be removed. */
   allowsRemoval(desired: DesiredMembers | null): boolean {
-    const addresses = desired?.members.flatMap(({ address, isVoter }) => (isVoter && address !== "" ? address : []));
+    const remainingVoters = (desired?.members ?? []).filter(({ isVoter }) => isVoter);
+    const addresses = remainingVoters.map(({ address }) => address).filter((address) => address !== "");
     const removes = (id: number): boolean => desired?.members.every((member) => member.id !== id) === true;
     return this.#inquire(`removal ${desired?.generation}`, {
-      addresses: addresses ?? [],
+      addresses,
       mapTimeoutMs: WAIT_LIMIT_MS,
       removes,
     });
+  }
+
+  /**
+   * Returns a text for the node's status that says which promotion waits for a shard map, or undefined if none does.
+   */
+  obstacle(): string | undefined {
+    const present = this.#system?.raft.members().latest.members ?? [];
+    const isToVote = (id: number): boolean =>
+      this.#state.target?.members.some((m) => m.id === id && m.isVoter) === true;
+    const learner = present.find(
+      ({ id, address, isVoter }) => !isVoter && isToVote(id) && this.#mapLacks(address, "holding"),
+    );
+    if (learner === undefined) return undefined;
+    return `node ${learner.id} waits until the shard map has its address; the cluster with the map needs a leader`;
   }
 
   /** Answers from the last inquiry, and begins another if that does not allow the step. */
@@ -145,18 +167,6 @@ export class Announcements {
     return false;
   }
 
-  /**
-   * Returns a text for the node's status that says which promotion waits for a shard map, or undefined if none does.
-   */
-  obstacle(): string | undefined {
-    const present = this.#system?.raft.members().latest.members ?? [];
-    const isWanted = (id: number): boolean =>
-      this.#state.target?.members.some((m) => m.id === id && m.isVoter) === true;
-    const learner = present.find(({ id, address, isVoter }) => !isVoter && isWanted(id) && this.#mapLacks(address));
-    if (learner === undefined) return undefined;
-    return `node ${learner.id} waits until the shard map has its address; the cluster with the map needs a leader`;
-  }
-
   get #system(): Group | undefined {
     return this.#parts.groups.get(USERS_GROUP);
   }
@@ -174,46 +184,59 @@ export class Announcements {
     const replies = await Promise.all(
       asked.map((id) => peers.call<UnawareReply>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
     );
-    // Assume that a silent node has unaware clients, unless the cluster version still admits release 0.2.0, which never
-    // answers this RPC.
+    // A silent node may have unaware clients. But silence means that only if the cluster version guarantees that every
+    // node knows this RPC.
     const silent: UnawareReply = { map: false, clients: this.#hasAnnouncements };
-    const answers = [this.#findUnaware(addresses), ...replies.map((reply) => reply ?? silent)];
+    const answers = [
+      { id: peers.myid, reply: this.#findUnaware(addresses) },
+      ...asked.map((id, i) => ({ id, reply: replies[i] ?? silent })),
+    ];
 
     const nowMs = runtime.clock.now();
     const waitedMs = nowMs - inquiry.beganAtMs;
-    // Whether clients may be reconnecting to a node that the step removes. The ids are in the order of `answers`.
-    const isReconnecting = [peers.myid, ...asked].some((id, i) => removes?.(id) && answers[i]?.reconnecting);
+    // Whether clients may be reconnecting to a node that the step removes.
+    const isReconnecting = answers.some(({ id, reply }) => removes?.(id) && reply.reconnecting);
     // About the map, believe only the nodes whose system group is current, if there are any.
-    const current = answers.filter(({ isCurrent }) => isCurrent);
-    const mapIsUnaware = (current.length > 0 ? current : answers).some(({ map }) => map);
+    const current = answers.filter(({ reply }) => reply.isCurrent);
+    const mapIsUnaware = (current.length > 0 ? current : answers).some(({ reply }) => reply.map);
     // Clients, and a map of which this cluster holds no shards, get only the limited wait.
-    const needsLimitedWait = isReconnecting || answers.some(({ clients, idleMap }) => clients || idleMap);
+    const needsLimitedWait = isReconnecting || answers.some(({ reply }) => reply.clients || reply.idleMap);
     const mustWait = (mapIsUnaware && waitedMs < mapTimeoutMs) || (needsLimitedWait && waitedMs < WAIT_LIMIT_MS);
     if (!mustWait) inquiry.allowedAtMs = nowMs;
   }
 
   #findUnaware(addresses: readonly string[]): UnawareReply {
-    const { members } = this.#parts.peers.membership();
-    // An address that this node does not know yet gives undefined. Its clients cannot know that address either, so
-    // `someLack(undefined)` is true if any client follows the members here.
-    const named = new Set(addresses.map((address) => members.find((each) => addressText(each) === address)));
     return {
-      map: addresses.some((address) => this.#mapLacks(address)),
-      idleMap: addresses.some((address) => this.#mapLacks(address, /* withShards */ false)),
+      map: addresses.some((address) => this.#mapLacks(address, "holding")),
+      idleMap: addresses.some((address) => this.#mapLacks(address, "idle")),
       isCurrent: this.#system?.service.isCurrent === true,
-      clients: [...named].some((member) => this.followers.someLack(member)),
+      clients: this.#clientsLack(addresses),
       reconnecting: this.followers.mayReconnect,
     };
   }
 
+  /** Whether a client that follows the members at this node lacks one of the addresses. */
+  #clientsLack(addresses: readonly string[]): boolean {
+    const { members } = this.#parts.peers.membership();
+    // If this node knows no member at an address yet, then no client can have learned it here. `someLack(undefined)` is
+    // true in that case, unless there is no client. The set avoids asking twice.
+    const membersAtAddresses = new Set(
+      addresses.map((address) => members.find((each) => addressText(each) === address)),
+    );
+    return [...membersAtAddresses].some((member) => this.followers.someLack(member));
+  }
+
   /**
-   * Whether a shard map may lack `address`, judging by its last acknowledgement. If `withShards` is true, only the maps
-   * of which this cluster holds shards count. If it is false, only the other maps count.
+   * Whether a shard map may lack `address`, judging by its last acknowledgement. Only the maps count in whose store
+   * this cluster has the given role: it is "holding" shards, or "idle".
    */
-  #mapLacks(address: string, withShards = true): boolean {
+  #mapLacks(address: string, role: "holding" | "idle"): boolean {
     const { groups, peers } = this.#parts;
     return [...this.#state.mapAcks.values()].some(({ group, generation, servers }) => {
-      if (servers === null || hasShards(groups.get(group)) !== withShards) return false;
+      const followsMembers = servers !== null;
+      if (!followsMembers) return false;
+      const actualRole = hasShards(groups.get(group)) ? "holding" : "idle";
+      if (actualRole !== role) return false;
       // The map may have dropped an address since an older acknowledgement.
       return !servers.includes(address) || generation < peers.membership().generation;
     });
@@ -226,12 +249,17 @@ export class Announcements {
   async #commitAck(ack: MapAck): Promise<boolean> {
     const { clients, groups } = this.#parts;
     const system = this.#system;
-    // The id of the sharded store in which the group is enrolled. `member` is a tuple, and `ShardMemberAt` its indexes.
-    const store = groups.get(ack.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
+    const store = storeIdOf(groups.get(ack.group));
     if (system === undefined || !this.#hasAnnouncements || store !== ack.store) return false;
     await clients.clientOf(system).submit(setMapAck(ack), WRITE_DEADLINE);
     return true;
   }
+}
+
+/** Returns the id of the sharded store that the group has joined, if any. */
+function storeIdOf(group: Group | undefined): string | undefined {
+  const enrollment = group?.kv?.group.enrollment;
+  return enrollment?.member[ShardMemberAt.store];
 }
 
 function hasShards(group: Group | undefined): boolean {

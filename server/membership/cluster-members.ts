@@ -73,6 +73,16 @@ interface CallState {
   refusedAtMs?: number;
 }
 
+type Accepted = MemberReply & { readonly warnings: string[] };
+
+/** What an accepted change is to achieve. */
+interface Goal {
+  /** The desired members. */
+  readonly target: DesiredMembers;
+  /** The nodes that the change adds, removes or replaces. */
+  readonly ids: readonly number[];
+}
+
 const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
 /** Without `timeoutMs`, a change fails if no leader has accepted or refused it after this long. */
 const ACCEPT_TIMEOUT_MS = 30_000;
@@ -99,8 +109,8 @@ const POLL_INTERVAL_MS = 100;
  */
 export class ClusterMembers {
   readonly #cluster: MemberAccess;
-  /** For each result, the desired members (the target) and the nodes that its change concerns. */
-  readonly #accepted = new WeakMap<MemberChange, Goal>();
+  /** The goal of each change that was returned, so that `follow` can wait for it later. */
+  readonly #goals = new WeakMap<MemberChange, Goal>();
 
   constructor(cluster: MemberAccess) {
     this.#cluster = cluster;
@@ -113,15 +123,7 @@ export class ClusterMembers {
     const givenMs = givenTimeout(options.timeoutMs);
     const deadline = deadlineOf(this.#cluster.clock, givenMs, LIST_STALL_MS);
     const { clock } = deadline;
-
-    // The timeout of one poll of all nodes. It takes at most half of the caller's time.
-    const pollTimeoutMs = Math.min((givenMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
-    // How long to wait for members that lag. Each poll of a node that is down takes its whole timeout, so a call that
-    // has little time does not wait at all.
-    const catchUpMs = (givenMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
-    // How long to repeat the polls while nodes are silent. They stop four poll timeouts before the caller's deadline,
-    // so that lasting silence gives UNAVAILABLE with its reason, and not a timeout.
-    const maxStallMs = givenMs === undefined ? LIST_STALL_MS : givenMs - 4 * pollTimeoutMs;
+    const { pollTimeoutMs, catchUpMs, maxStallMs } = listTimeouts(givenMs);
 
     // Polls until no node is silent, or the time for that is over. It gives up sooner once some node has answered.
     const sample = async (): Promise<readonly Sample[]> => {
@@ -135,6 +137,7 @@ export class ClusterMembers {
       }
     };
 
+    // The readiness check samples until the members have caught up, so that a passing lag or election is not listed.
     const pendingReadiness = checkReadiness(sample, clock, catchUpMs);
     const callOptions = { ...(signal && { signal }), ...(givenMs !== undefined && { timeoutMs: givenMs }) };
     const readiness = await withDeadline(clock, "members.list", callOptions, pendingReadiness);
@@ -192,14 +195,14 @@ export class ClusterMembers {
     };
 
     const run = async (): Promise<MemberChange> => {
+      // If the caller has given a timeout, `withDeadline` below ends the call, so `#submit` needs no limit of its own.
       const giveUpMs = timeoutMs === undefined ? ACCEPT_TIMEOUT_MS : Infinity;
       const { target, isNew, warnings } = await this.#submit({ ...change, dryRun }, call, deadline, giveUpMs);
       const members = target.members.map(({ id, address, isVoter }) => {
         return { id, address, role: isVoter ? "voter" : "learner" } as const;
       });
       const result = { generation: target.generation, members, isNew, warnings };
-      const ids = [...new Set([change.add?.id, change.remove].flatMap((id) => id ?? []))];
-      this.#accepted.set(result, { target, ids });
+      this.#goals.set(result, { target, ids: idsOf(change) });
       if (wait && !dryRun) await this.#follow(result, call, onProgress);
       return result;
     };
@@ -223,16 +226,20 @@ export class ClusterMembers {
 
     // `poll` repeats an attempt that returns undefined, and resolves to undefined itself once `giveUpMs` has passed.
     const reply = await poll(deadline.clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpMs }, async () => {
+      // Find the leader, and note what the call's error should say if it ends here.
       const samples = await this.#cluster.statuses(STATUS_TIMEOUT_MS);
-      isTooOld = isVersionTooLow(samples);
+      isTooOld = checkVersion(samples) === "too-low";
       const answers = samples.flatMap(({ status }) => status ?? []);
       const leader = newestLeader(answers, USERS_GROUP);
       call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
-      if (leader !== undefined && !isTooOld && !call.isOver) {
+
+      const canSend = leader !== undefined && !isTooOld && !call.isOver;
+      if (canSend) {
         const accepted = await this.#ask(leader.id, request, call, deadline);
         if (accepted !== null) return { ...accepted, warnings: loneFounderWarnings(samples, accepted.target.members) };
       }
-      return call.isOver ? giveUp() : undefined;
+      if (call.isOver) giveUp();
+      return undefined;
     });
     return reply ?? giveUp();
   }
@@ -251,18 +258,14 @@ export class ClusterMembers {
 
     const refusal = REFUSALS.find((code) => code === (reply.exactCode ?? reply.code));
     if (refusal !== undefined) {
-      // Some refusals are temporary, and are retried. If such a refusal lasts, the caller should get it and not a
-      // timeout. So retry only if another attempt fits into the caller's time, and into `STALL_MS` since the first
-      // refusal. An attempt is taken to last as long as this one, plus two polls of the statuses.
-      const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
       call.refusedAtMs ??= clock.now();
-      const leftMs = Math.min(deadline.leftMs(), call.refusedAtMs + STALL_MS - clock.now());
-
       // A refusal may be temporary if a node is silent, or if the leader may not have reconnected to a node yet.
       const isUnconnected = refusal === "NO_MAJORITY" && hasReason(reply.message, "unconnected");
-      const mayBeTemporary =
-        hasReason(reply.message, "silent") || (isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS);
-      if (!mayBeTemporary || attemptMs > leftMs) throw new MemberChangeError(refusal, reply.message);
+      const mayReconnect = isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS;
+      const mayBeTemporary = hasReason(reply.message, "silent") || mayReconnect;
+      if (!mayBeTemporary || !hasTimeToRetry(deadline, sentAtMs, call.refusedAtMs)) {
+        throw new MemberChangeError(refusal, reply.message);
+      }
     }
 
     if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
@@ -272,29 +275,24 @@ export class ClusterMembers {
 
   /** Waits until all groups have finished with the nodes of this change. Other changes may be in progress too. */
   async #follow(change: MemberChange, call: CallState, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
-    const { target, ids } = this.#accepted.get(change) as Goal;
+    const goal = this.#goals.get(change) as Goal;
     const { clock, isRemoved, statuses } = this.#cluster;
     await poll(clock, { intervalMs: POLL_INTERVAL_MS }, async () => {
       if (call.isOver) return true;
-      if (ids.some((id) => isRemoved?.(id))) {
+      if (goal.ids.some((id) => isRemoved?.(id))) {
         onProgress?.({ fraction: 1, message: "done" });
         return true;
       }
 
       const samples = await statuses(STATUS_TIMEOUT_MS);
       if (call.isOver) return true;
-      const { fraction, message } = progressOf(samples, target, ids);
-      // While the change is unfinished, a node may report what it waits for. The first such report replaces `message`.
-      const [obstacle = message] = fraction === 1 ? [] : samples.flatMap(({ status }) => status?.changeWaitsFor ?? []);
-      const progress = { fraction, message: obstacle };
+      const progress = progressWithObstacle(samples, goal);
       call.state = `the change was accepted and goes on; ${progress.message}`;
       onProgress?.(progress);
       if (progress.fraction === 1) return true;
 
-      // Give up if a later change has given one of this change's nodes another fate.
-      const newest = desiredOf(samples) ?? target;
-      const undone = ids.find((id) => changeOf(memberOf(target, id), memberOf(newest, id)) !== null);
-      if (newest.generation > target.generation && undone !== undefined) {
+      const undone = findSuperseded(samples, goal);
+      if (undone !== undefined) {
         const what = `a later change of node ${undone} has replaced this one before it finished`;
         throw new MemberChangeError("SUPERSEDED", `${what}; "kvraft member list" shows the members`);
       }
@@ -303,11 +301,60 @@ export class ClusterMembers {
   }
 }
 
-type Accepted = MemberReply & { readonly warnings: string[] };
+/** Divides the time of a call of `list`. `givenMs` is the caller's timeout, if any. */
+function listTimeouts(givenMs: number | undefined): { pollTimeoutMs: number; catchUpMs: number; maxStallMs: number } {
+  const totalMs = givenMs ?? Infinity;
 
-interface Goal {
-  readonly target: DesiredMembers;
-  readonly ids: readonly number[];
+  // One poll of all nodes takes at most half of the caller's time.
+  const pollTimeoutMs = Math.min(totalMs / 2, STATUS_TIMEOUT_MS);
+
+  // Each poll of a node that is down takes its whole timeout. So only a call with ample time waits for members that
+  // lag.
+  const hasAmpleTime = totalMs > 4 * CATCH_UP_TIMEOUT_MS;
+  const catchUpMs = hasAmpleTime ? CATCH_UP_TIMEOUT_MS : 0;
+
+  // Polls are repeated while nodes are silent. They stop well before the caller's deadline, so that lasting silence
+  // gives UNAVAILABLE with its reason, and not a timeout.
+  const marginMs = 4 * pollTimeoutMs;
+  const maxStallMs = givenMs === undefined ? LIST_STALL_MS : givenMs - marginMs;
+  return { pollTimeoutMs, catchUpMs, maxStallMs };
+}
+
+/**
+ * Whether a request that was sent at `sentAtMs`, and has just been refused, can be tried once more. If a refusal lasts,
+ * the caller should get it and not a timeout, so the next attempt must end in time.
+ */
+function hasTimeToRetry(deadline: Deadline, sentAtMs: number, firstRefusalAtMs: number): boolean {
+  const nowMs = deadline.clock.now();
+  // Assume that it lasts as long as this attempt, plus two polls of the statuses.
+  const attemptMs = nowMs - sentAtMs + 2 * STATUS_TIMEOUT_MS;
+  return attemptMs <= deadline.leftMs() && attemptMs <= firstRefusalAtMs + STALL_MS - nowMs;
+}
+
+/** Returns the ids of the nodes that a change adds, removes or replaces. */
+function idsOf({ add, remove }: Pick<MemberRequest, "add" | "remove">): number[] {
+  const ids = new Set<number>();
+  if (add !== null) ids.add(add.id);
+  if (remove !== null) ids.add(remove);
+  return [...ids];
+}
+
+/** Returns the progress of a change. If a node reports what an unfinished change waits for, that is the message. */
+function progressWithObstacle(samples: readonly Sample[], { target, ids }: Goal): MemberProgress {
+  const { fraction, message } = progressOf(samples, target, ids);
+  if (fraction === 1) return { fraction, message };
+  const obstacles = samples.flatMap(({ status }) => status?.changeWaitsFor ?? []);
+  return { fraction, message: obstacles[0] ?? message };
+}
+
+/** Returns a node of the goal that a later change has added, removed or altered again, if there is one. */
+function findSuperseded(samples: readonly Sample[], { target, ids }: Goal): number | undefined {
+  const newest = desiredOf(samples) ?? target;
+  if (newest.generation <= target.generation) return undefined;
+  return ids.find((id) => {
+    const laterChange = changeOf(memberOf(target, id), memberOf(newest, id));
+    return laterChange !== null;
+  });
 }
 
 const NO_LEADER =
@@ -317,19 +364,20 @@ const NO_LEADER =
 const TOO_OLD = versionTooLow(SINCE.memberChanges, SINCE.memberChanges - 1, /* isCluster */ true);
 
 /**
- * Returns whether the cluster version is still too low for a change of members, but can rise.
+ * Returns whether the cluster version allows a change of members. A version that is "too-low" can still rise.
  * @throws VersionError if a node keeps it from rising.
  */
-function isVersionTooLow(samples: readonly Sample[]): boolean {
+function checkVersion(samples: readonly Sample[]): "sufficient" | "too-low" | "unknown" {
   const statuses = samples.flatMap(({ status }) => status ?? []);
-  if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges"))) {
-    return false;
-  }
+  if (statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges"))) return "sufficient";
   if (statuses.some(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "memberChanges"))) {
     throw new VersionError(TOO_OLD);
   }
-  // A node that has just started reports version 1 until it has a leader.
-  return statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));
+
+  // A node that has just started reports version 1 until it has a leader. So believe that version only from a node
+  // whose groups are all settled, which means that they have committed an entry of their current term.
+  const isReliable = statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));
+  return isReliable ? "too-low" : "unknown";
 }
 
 function errorsOf(samples: readonly Sample[]): string {
@@ -350,6 +398,7 @@ function checkChangeOptions(call: string, options: object, more: readonly string
   }
 }
 
+/** Checks a node's id by the rule of the setting `myid`, and returns it. */
 function checkId(id: number): number {
   return nodeSettings.myid(id, "id");
 }

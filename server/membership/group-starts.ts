@@ -1,12 +1,14 @@
 // Decides with which members a group begins. Without this, a group that is added to the configuration after the members
 // have changed could be started by two disjoint majorities, each with a log of its own.
 //
-// Until the members first change, every group begins with the founders. Before that change, the leader seals a majority
-// of the founders: each persists and reports the groups that it has run, and promises to begin no other with the
-// founders. If a majority may have run a group, the system group records that it begins with the founders. In any other
-// group, a sealed founder neither campaigns nor votes until the system group has recorded the group's first members.
-// Those are the desired members at that time. So a node is "sealed" as a whole, and each group that its seal keeps it
-// from beginning is "fenced" on that node.
+// To "begin" a group is to bootstrap it with its first member list.
+//
+// 1. Until the members first change, every group begins with the founders.
+// 2. Before that change, the leader "seals" a majority of the founders. Each persists and reports the groups that it
+//    has run so far, and promises to begin no other with the founders.
+// 3. If a majority may have run a group, the system group records that it begins with the founders.
+// 4. Any other group is "fenced" on a sealed founder that has not run it: the founder neither campaigns nor votes in it
+//    until the system group has recorded its first members. Those are the desired members at that time.
 //
 // For example, nodes 1, 2 and 3 found a cluster. Node 2 goes down and is replaced by 4, which seals 1 and 3. Then 3
 // goes down and is replaced by 5. A group that is added now begins with 1, 4 and 5. If 2 and 3 return with that group
@@ -52,9 +54,20 @@ export class GroupStarts {
   /** Whether the group has no members yet. It then says nothing about who belongs to the cluster. */
   isWaiting({ name, raft }: Group): boolean {
     if (name === USERS_GROUP || this.#state.firstMembersOf(name) !== undefined) return false;
-    // No first members are recorded. That holds up a group with an empty log if the members have ever changed, which
-    // is when a target (the desired members) exists, or if the group is fenced. Otherwise it begins with the founders.
-    return (this.#state.target !== null || this.isFenced(name)) && raft.status().lastIndex === 0;
+    const membersHaveChanged = this.#state.target !== null;
+    const beginsWithFounders = !membersHaveChanged && !this.isFenced(name);
+    // A group whose log has entries has begun already.
+    return !beginsWithFounders && raft.status().lastIndex === 0;
+  }
+
+  /** The groups that have members. */
+  get begun(): Group[] {
+    return [...this.#parts.groups.values()].filter((group) => !this.isWaiting(group));
+  }
+
+  /** The names of the other groups. */
+  get #waiting(): string[] {
+    return [...this.#parts.groups.values()].filter((group) => this.isWaiting(group)).map(({ name }) => name);
   }
 
   /**
@@ -62,16 +75,16 @@ export class GroupStarts {
    */
   update(): void {
     const { groups, identity } = this.#parts;
+    const isFounder = !needsListing(identity.state);
     for (const { name, raft } of groups.values()) {
       const first = this.#state.firstMembersOf(name);
-      if (typeof first === "object") {
+      if (first !== undefined && first !== "founders") {
         // The group was added after the members had changed, and has a member list of its own.
         raft.setFirstMembers(first);
       } else if (this.isFenced(name)) {
         // Nothing is recorded yet. With an empty list, this node neither campaigns nor votes.
         raft.setFirstMembers(firstMemberList([]));
-      } else if (first === "founders" && !needsListing(identity.state)) {
-        // The group begins with the founders, and this node is one of them.
+      } else if (first === "founders" && isFounder) {
         raft.setFirstMembers(firstMemberList(identity.founders));
       }
     }
@@ -88,15 +101,7 @@ export class GroupStarts {
     const replies = await Promise.all(members.map((member) => this.#sealOne(member, /* waitsForDisk */ false)));
     const hasMajority = (): boolean => founders.isMajority(replies.filter((reply) => reply !== null).length);
     if (!hasMajority()) {
-      // Ask the silent founders again, wait for slow disks, and fill the gaps in `replies`. The promise resolves when
-      // all these calls have finished, or as soon as a majority has answered, because one disk may hang.
-      await new Promise((resolve, reject) => {
-        const sealings = members.map(async (member, i) => {
-          replies[i] ??= await this.#sealOne(member, /* waitsForDisk */ true);
-          if (hasMajority()) resolve(undefined);
-        });
-        Promise.all(sealings).then(resolve, reject);
-      });
+      await this.#sealSilent(members, replies, hasMajority);
     }
 
     const sealed = replies.filter((reply) => reply !== null);
@@ -106,9 +111,30 @@ export class GroupStarts {
     }
 
     // Record the groups that a majority may have run. A founder that has not answered may have run any group.
-    const mayHaveBegun = (name: string): boolean =>
-      name !== USERS_GROUP && founders.isMajority(replies.filter((reply) => reply?.includes(name) ?? true).length);
-    await this.#recordFirstMembers([...new Set(sealed.flat())].filter(mayHaveBegun));
+    const mayHaveBegun = (name: string): boolean => {
+      const mayHaveRun = replies.filter((reply) => reply === null || reply.includes(name));
+      return founders.isMajority(mayHaveRun.length);
+    };
+    const reported = [...new Set(sealed.flat())].filter((name) => name !== USERS_GROUP);
+    await this.#recordFirstMembers(reported.filter(mayHaveBegun));
+  }
+
+  /**
+   * Asks the founders whose reply is null again, waits for their disks, and writes their answers into `replies`.
+   * Resolves when all these calls have finished, or as soon as `isEnough` returns true, because one disk may hang.
+   */
+  #sealSilent(
+    members: readonly Member[],
+    replies: (readonly string[] | null)[],
+    isEnough: () => boolean,
+  ): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const sealings = members.map(async (member, i) => {
+        replies[i] ??= await this.#sealOne(member, /* waitsForDisk */ true);
+        if (isEnough()) resolve(undefined);
+      });
+      Promise.all(sealings).then(resolve, reject);
+    });
   }
 
   /**
@@ -121,7 +147,10 @@ export class GroupStarts {
     if (!identity.isPersistent) return [...groups.keys()];
     if (member.id === id) return await identity.seal([...groups.keys()]);
 
-    const node = member.incarnation === "" ? undefined : peers.addressOf(member);
+    // The request names the founder's incarnation, so that no other data directory answers in its place. A founder
+    // whose incarnation is unknown therefore cannot be sealed.
+    if (member.incarnation === "") return null;
+    const node = peers.addressOf(member);
     if (node === undefined) return null;
     // `standingOf` resolves to a string, the reason, if the node does not answer.
     if (waitsForDisk && typeof (await peers.standingOf(node)) === "string") return null;
@@ -138,14 +167,6 @@ export class GroupStarts {
     if (names.length > 0) {
       await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), WRITE_DEADLINE);
     }
-  }
-
-  get begun(): Group[] {
-    return [...this.#parts.groups.values()].filter((group) => !this.isWaiting(group));
-  }
-
-  get #waiting(): string[] {
-    return [...this.#parts.groups.values()].filter((group) => this.isWaiting(group)).map(({ name }) => name);
   }
 
   /**

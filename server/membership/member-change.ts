@@ -82,7 +82,7 @@ export interface Survey {
   readonly memory: MemoryCapacity;
   /** The environment variables in which a node of this cluster can get its credentials. */
   readonly credentials?: readonly string[];
-  /** Returns the address at which the leader has found a member, which may not be logged yet. */
+  /** Returns the address at which the leader has found a member. The target may still have an older one. */
   readonly locate?: (member: Member) => NodeAddress | undefined;
   /**
    * Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id.
@@ -107,14 +107,19 @@ export async function planChange(request: MemberRequest, survey: Survey): Promis
   if (members.length === target.members.length && members.every((each) => target.members.includes(each))) return target;
 
   await checkMajority(members, survey);
-  const removed = [...target.removed, ...target.members.map(({ id }) => id)].filter((id) => !memberOf({ members }, id));
+  const everMembers = [...target.removed, ...target.members.map(({ id }) => id)];
+  const removed = everMembers.filter((id) => memberOf({ members }, id) === undefined);
   return { generation: target.generation + 1, members, removed: removed.slice(-MAX_REMOVED_IDS) };
 }
 
 /** Returns the desired members after a request, in any order. */
 async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey): Promise<readonly DesiredMember[]> {
   const { members, removed } = survey.target;
-  if (remove === null) return withAdded(add as NodeAddress, kind === "add", survey);
+  if (remove === null) {
+    // A request that removes no node adds one; see `isMemberRequest`.
+    const isVoter = kind === "add";
+    return withAdded(add as NodeAddress, isVoter, survey);
+  }
 
   const old = memberOf(survey.target, remove);
   if (old === undefined) {
@@ -134,8 +139,9 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
   const node = add ?? nodeOf(old);
   const isExistingLearner = memberOf({ members: others }, node.id)?.isVoter === false;
   if (isExistingLearner) {
-    // A learner has the data already, so it only needs the vote.
-    return withAdded(node, old.isVoter, { ...survey, target: { ...survey.target, members: others } });
+    // A learner has the data already. So plan as if `old` had left, and the learner were added again in its role.
+    const withoutOld: Target = { ...survey.target, members: others };
+    return withAdded(node, old.isVoter, { ...survey, target: withoutOld });
   }
 
   // A member that keeps its id may be moving to an address that another member has just left.
@@ -209,12 +215,16 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   // data. The second deletes nothing, because the address may be a typing mistake, and the node there may hold another
   // cluster's only copy of its data.
   const howToStart = startCommandOf(node, survey);
-  const howToStartOver = `if a cluster still has it as a member, remove it there first; then stop it, and start it on an empty data directory: ${startCommandOf(node, survey, /* hasData */ true)}`;
+  const restartCommand = startCommandOf(node, survey, /* hasData */ true);
+  const howToStartOver =
+    "if a cluster still has it as a member, remove it there first; " +
+    `then stop it, and start it on an empty data directory: ${restartCommand}`;
 
   const probe = await survey.probeNew(node);
   if ("trouble" in probe && probe.isStranger) {
-    const names = `${calledIdentityIn(probe.trouble) ?? "unknown"}, and this is ${survey.own.clusterIdentity}`;
-    const what = `node ${id} at ${address} has the data of another cluster (${names})`;
+    // The node has refused the connection, so its cluster's identity is known only from the text of that refusal.
+    const theirs = calledIdentityIn(probe.trouble) ?? "unknown";
+    const what = `node ${id} at ${address} has the data of another cluster (${theirs}, and this is ${survey.own.clusterIdentity})`;
     throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${howToStartOver}`);
   }
   if ("trouble" in probe) {
@@ -245,6 +255,7 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const { capacity, status } = probe;
   const shortage = capacity && shortageOf({ capacity, status }, { memory: survey.memory, status: survey.own });
   if (shortage) throw new MemberChangeError("NODE_TOO_SMALL", `node ${id} at ${address} ${shortage}`);
+  // `hasJoined` marks a member that is no founder.
   return { id, incarnation, address, isVoter, hasJoined: true };
 }
 
@@ -258,12 +269,8 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
   }
   if (theirs.persistent !== ours.persistent) return `needs enableDataPersistence ${ours.persistent}, like the leader`;
 
-  const [has, needs] = [theirs, ours].map(({ groups }) =>
-    Object.entries(groups)
-      .map(([name, { kind }]) => (kind === "kv" ? name : `${name} (state machine)`))
-      .sort()
-      .join(", "),
-  );
+  const has = describeGroups(theirs);
+  const needs = describeGroups(ours);
   if (has !== needs) return `has the groups ${has}; start it with the cluster's groups: ${needs}`;
   for (const [name, { failure, newestRules = Infinity }] of Object.entries(theirs.groups)) {
     // `rules` is the version of the group's state machine.
@@ -274,6 +281,12 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
   return null;
 }
 
+/** Lists a node's groups with their kinds, in a form that is equal for nodes with the same groups. */
+function describeGroups({ groups }: NodeStatus): string {
+  const names = Object.entries(groups).map(([name, { kind }]) => (kind === "kv" ? name : `${name} (state machine)`));
+  return names.sort().join(", ");
+}
+
 /**
  * Refuses a change unless a majority of the voters is alive, both at its end and halfway through it.
  *
@@ -282,12 +295,13 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
  */
 async function checkMajority(members: readonly DesiredMember[], survey: Survey): Promise<void> {
   const voters = members.filter(({ isVoter }) => isVoter);
-  const problems = new Map(await Promise.all(voters.map(async (v) => [v, await problemOf(v, survey)] as const)));
+  const probed = await Promise.all(voters.map(async (voter) => ({ voter, problem: await problemOf(voter, survey) })));
   const isSuccessor = ({ id, incarnation, hasJoined }: DesiredMember): boolean =>
     hasJoined === true && survey.present.some((old) => old.id === id && old.isVoter && old.incarnation !== incarnation);
 
-  for (const stage of [voters, voters.filter((voter) => !isSuccessor(voter))]) {
-    const dead = stage.flatMap((voter) => problems.get(voter) ?? []);
+  const halfway = probed.filter(({ voter }) => !isSuccessor(voter));
+  for (const stage of [probed, halfway]) {
+    const dead = stage.flatMap(({ problem }) => problem ?? []);
     const living = stage.length - dead.length;
     if (2 * living > stage.length) continue;
     const what =

@@ -1,8 +1,6 @@
 // Keeps the size limits of a key/value group in step with the memory of its members. While a node leads such a group,
 // it polls its peers for their memory, and commits to the group's log the limits that shared-limits.ts derives from the
 // replies. On a node without a disk, the same periodic poll also warns if a store is about to outgrow the memory.
-//
-// `NodeShardServer` is the class of every key/value group's server on a node, whether or not the store is sharded.
 
 import { Internal } from "../../runtime/index.js";
 import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
@@ -42,22 +40,34 @@ export class MemoryReports {
     this.#checkMemory = disklessMemoryCheck(config, runtime, config.maxMemoryBytes, (text) => logger.warn({}, text));
     for (const { kv } of parts.groups.values()) {
       if (kv === null) continue;
-      // The proposer writes a leader's entries. It asks `limitPolicy` which limits to put into force.
-      kv[HANDLERS].proposer.limitPolicy = () => this.#limitsOf(kv);
+      // The proposer is the internal part of a service that writes a leader's entries. It asks `limitPolicy` which
+      // limits to put into force.
+      const { proposer } = kv[HANDLERS];
+      proposer.limitPolicy = () => this.#limitsOf(kv);
       kv.raft.onStateChange(() => this.#onStateChange(kv));
       this.#onStateChange(kv);
     }
   }
 
   poll(): void {
-    for (const { kv } of this.#parts.groups.values()) if (kv !== null) this.#checkMemory?.(kv.status().bytes);
+    this.#warnIfOutgrowingMemory();
     this.#askPeers();
+    this.#updateSoleVoters();
+  }
 
-    // A peer's report triggers an update, but a sole voter may have no peer. It must update too, because the default
-    // limits in its log may date from former members, or from a run with another heap size. Only the default
-    // limits have `heapBytes`.
+  #warnIfOutgrowingMemory(): void {
+    for (const { kv } of this.#parts.groups.values()) if (kv !== null) this.#checkMemory?.(kv.status().bytes);
+  }
+
+  /**
+   * A peer's report triggers an update, but a sole voter may have no peer. It must update too, because the default
+   * limits in its log may date from former members, or from a run with another heap size.
+   */
+  #updateSoleVoters(): void {
     for (const server of this.#led.keys()) {
-      if (server.raft.status().members.length === 1 && server.limits.heapBytes !== undefined) this.#update(server);
+      // Limits that a setting gives have no bound on the heap.
+      const hasDefaultLimits = server.limits.heapBytes !== undefined;
+      if (server.raft.status().members.length === 1 && hasDefaultLimits) this.#update(server);
     }
   }
 
@@ -99,13 +109,14 @@ export class MemoryReports {
     const limits = sharedLimits({
       leader: { id, incarnation: identity.memberIncarnation, ...memoryOf(config, runtime) },
       heard: [...(this.#led.get(server)?.values() ?? [])],
+      // The basis is the set of reports from which the limits in force were derived. It is in the log with them.
       logged: server.limits[Internal.basis],
       lists: [committed, latest],
       store,
       // `maxMemoryBytes` states this node's own memory, so it must not override the memory that a member has reported.
       limitsOn: (node) => stateLimitsOf({ ...config, maxMemoryBytes: undefined }, node),
     });
-    // Long text values take more memory than the store's size counts for them, so lower the limit by that fraction.
+    // Long text values take more memory than the store's size counts for them, so leave room for the difference.
     return withRoomForUncounted(limits, store);
   }
 }

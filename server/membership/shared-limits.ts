@@ -96,9 +96,12 @@ export function sharedLimits(facts: LimitFacts): StateLimits {
  */
 function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport[] {
   const members = lists.flatMap((list) => list.members);
-  const all = [...(logged?.reports ?? []), ...heard, leader];
-  const current = all.filter((report) => members.some((member) => mayBe(member, report)));
-  return [...new Map(current.map((report) => [report.id, report])).values()].sort((a, b) => a.id - b.id);
+  const oldestFirst = [...(logged?.reports ?? []), ...heard, leader];
+  const newestById = new Map<number, MemoryReport>();
+  for (const report of oldestFirst) {
+    if (members.some((member) => mayBe(member, report))) newestById.set(report.id, report);
+  }
+  return [...newestById.values()].sort((a, b) => a.id - b.id);
 }
 
 /**
@@ -144,6 +147,8 @@ function needsOldLimit({ logged, store }: LimitFacts, electorates: readonly Elec
   // store is too full under the shared limits, and the old rule would give that leader more room.
   return voters.some((possibleLeader) => {
     const sharedFullness = fullnessIn(lowestOf(requiredHolders(possibleLeader, electorates)));
-    return sharedFullness > threshold && (mayHaveLarger || sharedFullness > fullnessIn(possibleLeader));
+    const isTooFull = sharedFullness > threshold;
+    const oldRuleMayHelp = mayHaveLarger || fullnessIn(possibleLeader) < sharedFullness;
+    return isTooFull && oldRuleMayHelp;
   });
 }

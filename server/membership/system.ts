@@ -1,5 +1,5 @@
 // A node's duties around the system group: the internal consensus group that stores the cluster's users, members and
-// identity. Its name is the constant `USERS_GROUP`.
+// identity. Its stored name is "users", so the code calls it `USERS_GROUP`.
 //
 // The main duty is changing the members. The system group stores the target, also called the desired members. Its
 // leader checks an operator's request (member-change.ts), and commits the new target. In every group that this node
@@ -32,6 +32,7 @@ import {
   type MemberRequest,
   type NoProbe,
   type Probe,
+  type Survey,
 } from "./member-change.js";
 import { Promotions } from "./promotions.js";
 import { credentialVariablesOf } from "./start-command.js";
@@ -71,8 +72,8 @@ export class System {
   }
 
   /**
-   * Notes a peer's desired members. A node that the system group has dropped may still lead another group, and can
-   * learn them only from its peers.
+   * Adopts the desired members that a peer has reported, if they are newer than this node's. A node that the system
+   * group has dropped may still lead another group, and can learn them only from its peers.
    */
   hear(desired: DesiredMembers): void {
     if (desired.generation <= (this.#newestTarget()?.generation ?? 0)) return;
@@ -106,7 +107,7 @@ export class System {
     const mayPromote = (id: number): boolean => {
       const address = this.#newestTarget()?.members.find((member) => member.id === id)?.address ?? "";
       // Call both without short-circuiting, so that their background RPCs run in parallel.
-      return [promotions.allows(id), this.announcements.allows(id, address)].every(Boolean);
+      return [promotions.allows(id), this.announcements.allowsPromotion(id, address)].every(Boolean);
     };
     const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newestTarget());
 
@@ -176,6 +177,7 @@ export class System {
     const client = clients.clientOf(group);
     const limits = { signal };
     if ((await client.read(() => this.desired(), limits)) !== null) return;
+    // `complete` fills in the addresses and incarnations that the founders' list lacks.
     const founders = peers.complete(group.raft.members().committed, transport.advertised);
 
     // Each founder has up to two addresses: the one that the restore was given, and `member.address`, at which this
@@ -203,7 +205,7 @@ export class System {
    * Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError
    */
   async change(request: MemberRequest): Promise<MemberReply> {
-    const { clients, config, groups, logger, peers, transport } = this.#parts;
+    const { clients, groups } = this.#parts;
     const group = groups.get(USERS_GROUP) as Group;
     const client = clients.clientOf(group);
     for (;;) {
@@ -213,48 +215,73 @@ export class System {
         throw new VersionError(versionTooLow(SINCE.memberChanges, cluster, true));
       }
 
-      // `before` is the stored target, with the addresses and incarnations that this node can fill in. Before the first
-      // change no target is stored, and the founders stand in for one, as generation 0.
-      const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
-      const before: Target = { generation: 0, removed: [], ...stored, members };
-      const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);
+      const before = this.#completeTarget(stored, group);
+      const present = this.#presentMembers();
 
       // The request may replace this leader with another machine that has the same id.
       const replacesThisLeader =
         request.add?.id === this.#parts.id &&
         request.remove === this.#parts.id &&
         !this.#isThisNode(request.add, before);
-      if (replacesThisLeader) {
-        await this.#handOver(group, request.dryRun);
-      }
+      if (replacesThisLeader) await this.#redirectToNewLeader(group, request.dryRun);
 
-      const target = await planChange(request, {
-        target: before,
-        present,
-        own: nodeStatus(this.#parts),
-        memory: memoryCapacityOf(config, this.#parts.runtime),
-        credentials: credentialVariablesOf(config),
-        locate: (member) =>
-          member.id === this.#parts.id ? { ...transport.advertised, id: member.id } : peers.addressOf(member),
-        // If the member at this address is known to have moved, `addressOf` returns its new address.
-        probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),
-        probeNew: (node) => this.#probeNew(node, before),
-      });
+      const target = await planChange(request, this.#survey(before, present));
       if (target === before || request.dryRun) return { target, isNew: target !== before };
 
-      const store = async (): Promise<boolean> => {
+      const { isNew, storing } = this.#storeOnce(target, async () => {
         // Before the first change, the founders must promise to begin no further group on their own (group-starts.ts).
         if (stored === null) await this.starts.seal(before);
-        if (!(await client.submit(setTarget(target), WRITE_DEADLINE))) return false;
-        logger.info({ audit: true, generation: target.generation }, `accepted: ${describeRequest(request)}`);
+        const isAccepted = await client.submit(setTarget(target), WRITE_DEADLINE);
+        if (!isAccepted) return false;
+        this.#parts.logger.info(
+          { audit: true, generation: target.generation },
+          `accepted: ${describeRequest(request)}`,
+        );
         return true;
-      };
-      const key = JSON.stringify(target);
-      const isNew = !this.#storing.has(key);
-      const storing = getOrMake(this.#storing, key, () => store().finally(() => this.#storing.delete(key)));
-      if (await storing) return { target, isNew };
+      });
+      const isStored = await storing;
+      if (isStored) return { target, isNew };
       // Another command has set a target meanwhile. This one is checked again on top of it.
     }
+  }
+
+  /** Returns the stored target, with the addresses and incarnations that this node can fill in. */
+  #completeTarget(stored: Target | null, system: Group): Target {
+    const { peers, transport } = this.#parts;
+    // Before the first change no target is stored, and the founders stand in for one.
+    const { members } = peers.complete(stored ?? system.raft.members().committed, transport.advertised);
+    const withoutChanges = { generation: 0, removed: [] };
+    return { ...withoutChanges, ...stored, members };
+  }
+
+  /** Returns the members of all groups. A node appears once for each group that has it. */
+  #presentMembers(): Member[] {
+    const { groups, peers } = this.#parts;
+    return [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);
+  }
+
+  /** Returns what `planChange` needs to know of the cluster. */
+  #survey(target: Target, present: readonly Member[]): Survey {
+    const { config, id, peers, runtime, transport } = this.#parts;
+    return {
+      target,
+      present,
+      own: nodeStatus(this.#parts),
+      memory: memoryCapacityOf(config, runtime),
+      credentials: credentialVariablesOf(config),
+      locate: (member) => (member.id === id ? { ...transport.advertised, id } : peers.addressOf(member)),
+      // If the member at this address is known to have moved, `addressOf` returns its new address.
+      probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, target),
+      probeNew: (node) => this.#probeNew(node, target),
+    };
+  }
+
+  /** Calls `store`, unless a write of the same target is in flight already. `isNew` is false in that case. */
+  #storeOnce(target: Target, store: () => Promise<boolean>): { isNew: boolean; storing: Promise<boolean> } {
+    const key = JSON.stringify(target);
+    const isNew = !this.#storing.has(key);
+    const storing = getOrMake(this.#storing, key, () => store().finally(() => this.#storing.delete(key)));
+    return { isNew, storing };
   }
 
   /**
@@ -272,7 +299,7 @@ export class System {
    * Transfers leadership before this node is replaced, because it cannot call a successor that has its own id. Unless
    * `dryRun`, it then throws, so that the caller retries at the new leader.
    */
-  async #handOver({ raft }: Group, dryRun: boolean): Promise<void> {
+  async #redirectToNewLeader({ raft }: Group, dryRun: boolean): Promise<void> {
     if (!raft.status().followers.some(({ active, isVoter }) => active && isVoter)) {
       const what = "no other voter is alive to take over from this node; give its successor another id";
       throw new MemberChangeError("NO_MAJORITY", what);
@@ -281,6 +308,8 @@ export class System {
     await raft.transferLeadership(undefined, WRITE_DEADLINE);
     throw new UnavailableError("it has transferred leadership, because it is the node to be replaced");
   }
+
+  // ---- probing the nodes that a request concerns --------------------------------------------------------------------
 
   async #probeNew(node: NodeAddress, target: Target): Promise<Probe | NoProbe> {
     const { clock } = this.#parts.runtime;
@@ -301,9 +330,11 @@ export class System {
     // The other node has this node's id, so this node cannot call it. A follower relays the probe.
     const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
     const relay = followers.find(({ active, isVoter }) => active && isVoter);
-    const method = `${JOINING_SERVICE}.Probe`;
-    const probe = relay && (await peers.call<Probe | NoProbe | string>(relay.id, method, addressText(node)));
-    return typeof probe === "string" ? { trouble: probe } : (probe ?? SILENT);
+    if (relay === undefined) return SILENT;
+    const reply = await peers.call<Probe | NoProbe | string>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node));
+    // The follower returns most failures as text; see `relay`.
+    if (typeof reply === "string") return { trouble: reply };
+    return reply ?? SILENT;
   }
 
   /**
@@ -328,6 +359,8 @@ export class System {
     return reply?.ok ? { ...standing, status: reply.status } : SILENT;
   }
 
+  // ---- the node's own `members` API ---------------------------------------------------------------------------------
+
   /** Returns the functions through which `node.members` (cluster-members.ts) calls the cluster. */
   access(): MemberAccess {
     const parts = this.#parts;
@@ -339,7 +372,9 @@ export class System {
         if (id === parts.id) {
           return { ok: true, change: await this.change(args as MemberRequest), status: nodeStatus(parts) };
         }
-        const sent = parts.peers.endsOf(NODE_GROUP).get(id)?.call<AdminReply>(`${NODE_SERVICE}.${method}`, args);
+        // A node serves its admin RPCs under the reserved group name `NODE_GROUP`.
+        const adminEnd = parts.peers.endsOf(NODE_GROUP).get(id);
+        const sent = adminEnd?.call<AdminReply>(`${NODE_SERVICE}.${method}`, args);
         const reply = sent && (await withDeadline(clock, method, { timeoutMs }, sent));
         if (reply === undefined || reply === null) throw new UnavailableError("it does not answer");
         return reply;
