@@ -374,8 +374,8 @@ function checkVersion(samples: readonly Sample[]): "sufficient" | "too-low" | "u
     throw new VersionError(TOO_OLD);
   }
 
-  // A node that has just started reports version 1 until it has a leader. So believe that version only from a node
-  // whose groups are all settled, which means that they have committed an entry of their current term.
+  // A node that has just started reports version 1 until it has a leader. So believe that version only from a settled
+  // leader, which has committed all that earlier leaders may have committed.
   const isReliable = statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));
   return isReliable ? "too-low" : "unknown";
 }
