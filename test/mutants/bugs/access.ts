@@ -29,7 +29,13 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "message-without-a-name-for-its-data",
     bug: "a node that has introduced itself may omit its incarnation from messages",
-    edits: [["server/identity/admission.ts", "(from === recorded && ", "(from === null || from === recorded) && ("]],
+    edits: [
+      [
+        "server/identity/admission.ts",
+        "if (from !== identity.incarnationOf(id))",
+        "if (from !== null && from !== identity.incarnationOf(id))",
+      ],
+    ],
     scripts: ["test/security/users.test.ts"],
   },
   {

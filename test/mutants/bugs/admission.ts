@@ -35,25 +35,19 @@ export const admissionMutants: readonly Mutant[] = [
   {
     name: "successor-votes-in-first-list",
     bug: "a node that was added votes for its id in the bootstrapped list",
-    edits: [["server/identity/admission.ts", "(incarnationsMatch && isFounder)", "incarnationsMatch"]],
+    edits: [["server/identity/admission.ts", "(isFounder && this.#incarnationsMatch(", "(this.#incarnationsMatch("]],
     scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "gate-lets-strangers-in",
     bug: "a node accepts Raft messages from a peer whose incarnation has changed",
-    edits: [
-      [
-        "server/identity/admission.ts",
-        "if (!takesPart(state) || !(isProven || (incarnationsMatch && isFounder))) {",
-        "if (!takesPart(state)) {",
-      ],
-    ],
+    edits: [["server/identity/admission.ts", "if (!takesPart(state) || !isAcceptable) {", "if (!takesPart(state)) {"]],
     scripts: ["test/server/identity/admission.test.ts"],
   },
   {
     name: "absent-at-once",
     bug: "an empty node counts a peer as absent before that peer could have connected",
-    edits: [["server/identity/admission.ts", " && clock.now() >= absentFrom) absent++;", ") absent++;"]],
+    edits: [["server/identity/seek-admission.ts", " && clock.now() >= absentFrom) absent++;", ") absent++;"]],
     scripts: ["test/server/identity/admission.test.ts"],
   },
   {

@@ -74,7 +74,7 @@ export const fleetMutants: readonly Mutant[] = [
     edits: [
       [
         "server/membership/system.ts",
-        "[promotions.allows(id), this.announcements.allows(id, address)].every(Boolean)",
+        "[promotions.allows(id), this.announcements.allowsPromotion(id, address)].every(Boolean)",
         "[promotions, id, address].every(Boolean)",
       ],
     ],

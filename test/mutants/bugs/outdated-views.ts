@@ -50,18 +50,14 @@ export const outdatedViewMutants: readonly Mutant[] = [
     name: "group-without-shards-outruns-the-map",
     bug: "a group without shards changes its members without waiting for the map",
     edits: [
-      [
-        "server/membership/announcements.ts",
-        "this.#mapLacks(address, /* withShards */ false)",
-        "this.#mapLacks(address)",
-      ],
+      ["server/membership/announcements.ts", 'this.#mapLacks(address, "idle")', 'this.#mapLacks(address, "holding")'],
     ],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {
     name: "silent-peer-displaces-a-founder",
     bug: "a replaced founder reports lost data if a peer goes silent between two calls",
-    edits: [["server/membership/joining.ts", "reply?.ok !== true || supports(", "reply?.ok === true && !supports("]],
+    edits: [["server/membership/joining.ts", "return !hasFixedMembers;", "return hasFixedMembers;"]],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {

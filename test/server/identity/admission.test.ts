@@ -88,6 +88,21 @@ test("an old node.json that lists no logs gets the newest segment of each group,
   expect(JSON.parse(readFileSync(file, "utf8")).groups).toEqual({ kv: 1, copied: 7, interrupted: 0 });
 });
 
+test("a directory that was never admitted takes other founders, until its node has met a peer", async () => {
+  const dataDir = scratch();
+  const openWith = (...ids: number[]): Promise<Identity> =>
+    open(resolveNode({ nodes: ids.map((id) => ({ id, host: "127.0.0.1", port: id })), myid: 1, dataDir }));
+  await openWith(1, 2, 3);
+  const identity = await openWith(1, 2, 4);
+  expect([identity.founders, identity.state.name]).toEqual([[1, 2, 4], "founding"]);
+  await identity.meet(2, "abc", false);
+  await expect(openWith(1, 2, 5)).rejects.toThrow(/belongs to a cluster of nodes \[1,2,4\]/);
+
+  rmSync(identity.directory, { recursive: true });
+  await openWith(1, 2, 3);
+  expect((await openWith(1)).state.name).toBe("founder");
+});
+
 test("a peer counts as known only after that is persisted", async () => {
   const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: id }));
   const config = resolveNode({ nodes, myid: 1, dataDir: scratch() });
