@@ -41,7 +41,13 @@ export const admissionMutants: readonly Mutant[] = [
   {
     name: "gate-lets-strangers-in",
     bug: "a node accepts Raft messages from a peer whose incarnation has changed",
-    edits: [["server/identity/admission.ts", "if (!takesPart(state) || !isAcceptable) {", "if (!takesPart(state)) {"]],
+    edits: [
+      [
+        "server/identity/admission.ts",
+        "if (!takesPart(state) || !isAcceptable) {",
+        "if (!takesPart(state) || (!isAcceptable && id < 0)) {",
+      ],
+    ],
     scripts: ["test/server/identity/admission.test.ts"],
   },
   {
