@@ -75,15 +75,15 @@ export class RsmClients {
 
   #create(group: string, gate: Gate): RsmClient {
     const { runtime, timeoutMs, onWaiting, serversOf } = this.#options;
-    const following = new AbortController();
+    const stopFollowing = new AbortController();
     const client: RsmClient = new Client({
       name: GROUP_SERVICE,
-      servers: withRemedies(serversOf(group, following.signal), group),
+      servers: withRemedies(serversOf(group, stopFollowing.signal), group),
       runtime,
       gate,
       onWaiting,
       onClosed: () => {
-        following.abort();
+        stopFollowing.abort();
         this.#forget(client, group, gate);
       },
       [Internal.defaultTimeoutMs]: timeoutMs,
@@ -125,6 +125,7 @@ function isUnknownService(error: unknown): error is RemoteError {
 /** The client adds the remedy, so that it works with nodes of every release. Only their text tells the causes apart. */
 function withRemedy(error: RemoteError, group: string): RemoteError {
   const setting = `groupSettings.${group}.isOpen`;
+  // A node that has the group, but keeps it closed to clients, names the setting itself.
   if (error.message.includes(setting)) return error;
 
   const message = error.message.includes(`known services: "${KV_SERVICE}"`)

@@ -21,9 +21,12 @@ export interface ReplicaVerification {
   readonly node: number;
   readonly group: string;
   /**
-   * Besides a `Verdict`, this is `incomparable` for a state machine without `canonicalSnapshot`, whose files are still
-   * checked. It is `unchecked` if the replica took no part, and `reason` then says why. A replica that `differs` has a
-   * `reason` if its state machine is a custom one.
+   * - `agrees`: a majority has the same state as this replica.
+   * - `differs`: a majority has another state. There is a `reason` if the state machine is a custom one.
+   * - `conflict`: some replicas differ, and no majority says which are right.
+   * - `unconfirmed`: no replica is known to differ, but too few have answered for a majority.
+   * - `incomparable`: the state machine has no `canonicalSnapshot`. Its files are still checked.
+   * - `unchecked`: the replica took no part, and `reason` says why.
    */
   readonly outcome: Verdict | "incomparable" | "unchecked";
   readonly reason: string | null;
@@ -85,18 +88,19 @@ async function run(
   // Each round updates one watch for each replica, by node and group. `poll` repeats a round that returns false, and
   // resolves to the outcomes once no replica is still working.
   const watches = new Map<string, ReplicaWatch>();
-  let bytes = 0;
+  // The bytes of all replicas, as of the last round.
+  let totalBytes = 0;
   const replicas = await poll(clock, { intervalMs: POLL_MS, signal }, async () => {
     const samples = await route.statuses();
     const outcomes = indexes.flatMap(([group, index]) =>
       samples.map((sample) => {
         const key = `${sample.id} ${group}`;
         if (!watches.has(key)) watches.set(key, new ReplicaWatch(sample.id, group, index));
-        return watches.get(key)?.update(sample, clock.now(), bytes) ?? null;
+        return watches.get(key)?.update(sample, clock.now(), totalBytes) ?? null;
       }),
     );
-    bytes = [...watches.values()].reduce((sum, watch) => sum + watch.bytes, 0);
-    onProgress({ bytes });
+    totalBytes = [...watches.values()].reduce((sum, watch) => sum + watch.bytes, 0);
+    onProgress({ bytes: totalBytes });
     return outcomes.every((each) => each !== null) && outcomes;
   });
 

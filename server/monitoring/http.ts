@@ -71,9 +71,9 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
   // Timeouts and a cap on connections keep slow or numerous clients from exhausting the node's file descriptors.
   server.requestTimeout = 10_000;
   server.headersTimeout = 5000;
-  // The limiter counts a socket until it has authenticated or closed. No HTTP socket authenticates, so all count.
-  const limiter = new HandshakeLimiter(Math.min(maxConnections, MAX_CONNECTIONS));
-  server.on("connection", (socket) => limiter.enter(socket));
+  // `HandshakeLimiter` caps the sockets that have not authenticated. No HTTP socket does, so here it caps them all.
+  const connectionCap = new HandshakeLimiter(Math.min(maxConnections, MAX_CONNECTIONS));
+  server.on("connection", (socket) => connectionCap.enter(socket));
   await listenOn(server, { host, port });
   const bound = server.address() as AddressInfo;
   return {
@@ -100,6 +100,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
     return send(response, 405, "text/plain", "only GET and HEAD\n");
   }
   const [path = "/", query] = (request.url ?? "/").split("?");
+  // A request that has arrived at a loopback address comes from this machine.
   const isLocal = isLoopback(request.socket.localAddress ?? "");
   const refusal = refusalOf({ path, host: request.headers.host, port: request.socket.localPort, isLocal }, options);
   if (refusal !== null) return send(response, 403, "text/plain", `${refusal}\n`);

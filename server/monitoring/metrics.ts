@@ -80,6 +80,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "snapshots that have arrived with a wrong checksum since the node started",
     (group) => group.badSnapshots ?? null,
   ],
+  // In a comparison, all replicas hash their state at one log index, and exchange the checksums.
   kvraft_compared_index: [
     "index of the latest comparison, once a majority has confirmed this replica's state there",
     ({ comparison }) => (comparison?.verdict === "agrees" ? comparison.index : null),
@@ -109,8 +110,8 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "1 while the store nearly fills this node's memory, and its limits do not protect the node",
     (group) => group.store && (isTooSmall(group.store) ? 1 : 0),
   ],
-  // A store is normally limited by what a majority of the nodes can hold. Older releases considered only the leader's
-  // memory, and a store that was already above the majority's limit at the upgrade keeps that rule.
+  // A store may grow to what a majority of the nodes can hold. The "old limit" is that of older releases: what the
+  // leader can hold.
   kvraft_store_keeps_old_limit: [
     "1 while only the leader's memory limits the store, because it was too large for a majority at its upgrade",
     (group) => group.store && (group.store.keepsOldLimit ? 1 : 0),
@@ -227,7 +228,8 @@ export class NodeMetrics {
   /** The poll of the peers that is in flight. Scrapes need no authentication, so concurrent ones share it. */
   #polling: Promise<readonly Sample[]> | undefined;
   #failuresTolerated: number | null = null;
-  readonly #etcd: EtcdMetrics | undefined;
+  /** The metrics that have etcd's names, for dashboards that were made for etcd. */
+  readonly #etcdNamed: EtcdMetrics | undefined;
 
   /** `readCluster` returns the status of every node. `etcdGroup` also gets metrics under etcd's names. */
   constructor(
@@ -236,11 +238,12 @@ export class NodeMetrics {
     credentials?: NodeCredentials,
     etcdGroup?: string,
   ) {
-    if (etcdGroup !== undefined) this.#etcd = new EtcdMetrics(etcdGroup, this.#registry);
+    if (etcdGroup !== undefined) this.#etcdNamed = new EtcdMetrics(etcdGroup, this.#registry);
     this.#readStatus = readStatus;
     this.#readCluster = readCluster;
 
     // Register the gauges. Each gets a function that returns its series at a scrape, as pairs of labels and a value.
+    // Those functions run only within `text()`, which sets `#status` first.
     const status = (): NodeStatus => this.#status as NodeStatus;
 
     // One series for each group.
@@ -312,13 +315,13 @@ export class NodeMetrics {
     if (this.#polling !== undefined) this.#failuresTolerated = healthOf(await this.#polling).failuresTolerated;
 
     this.#status = this.#readStatus();
-    if (this.#status.etcd !== undefined) this.#copyCounts(this.#status.etcd);
-    this.#etcd?.update(this.#status);
+    if (this.#status.etcd !== undefined) this.#copyEtcdPortCounts(this.#status.etcd);
+    this.#etcdNamed?.update(this.#status);
     return this.#registry.metrics();
   }
 
   /** The etcd port counts its calls itself, because a labelled counter is too slow for every call. */
-  #copyCounts({ group, calls, evictedRevisions = 0 }: EtcdStatus): void {
+  #copyEtcdPortCounts({ group, calls, evictedRevisions = 0 }: EtcdStatus): void {
     this.#evicted.reset();
     this.#evicted.inc({ group }, evictedRevisions);
     this.#etcdCalls.reset();
@@ -334,7 +337,7 @@ export class NodeMetrics {
 
   leaderChanged(group: string): void {
     this.#leaders.inc({ group });
-    if (group === this.#etcd?.group) this.#etcd.leaderChanges.inc();
+    if (group === this.#etcdNamed?.group) this.#etcdNamed.leaderChanges.inc();
   }
 
   snapshotStored(group: string, isInstalled: boolean): void {
@@ -368,7 +371,7 @@ export class NodeMetrics {
     };
     const answered = { read: recorderFor(this.#request, "read"), write: recorderFor(this.#request, "write") };
     const synced = recorderFor(this.#sync);
-    const etcd = group === this.#etcd?.group ? this.#etcd : undefined;
+    const etcd = group === this.#etcdNamed?.group ? this.#etcdNamed : undefined;
     return {
       synced: (ms) => {
         synced(ms);

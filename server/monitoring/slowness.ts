@@ -14,10 +14,9 @@ const SLOW_SYNCS = 3;
 const IDLE_CHECKS = 10;
 const PING_SAMPLES = 5;
 const SLOW_SYNC_MS = 200;
-/**
- * A link is slow if fewer round trips than this fit into an election timeout, and one takes at least `SLOW_LINK_MS`.
- */
+/** A link is slow if fewer round trips than this fit into an election timeout. */
 const ROUND_TRIPS_PER_TIMEOUT = 5;
+/** A round trip below this time is never slow, however short the election timeout is. */
 const SLOW_LINK_MS = 100;
 
 export interface SlownessOptions {

@@ -35,23 +35,29 @@ export interface MemberReply {
   readonly isNew: boolean;
 }
 
-/** The reply to an admin RPC. Errors are sent as data, so that their code reaches the caller. */
+/**
+ * The reply to an admin RPC. Errors are sent as data, so that their code reaches the caller. Every success has the
+ * node's status. Each of its other fields belongs to one RPC, which the field's comment names first.
+ */
 export type AdminReply =
   | {
       readonly ok: true;
       readonly status: NodeStatus;
+      /** `Users`: the cluster's users. */
       readonly users?: readonly UserRecord[];
-      /** The names of the removed users. A node of release 0.2.0 omits it. */
+      /** `Users`: the names of the removed users. A node of release 0.2.0 omits it. */
       readonly removed?: readonly string[];
+      /** `Users`: what the client needs to issue secrets. */
       readonly overview?: UsersOverview;
-      /** The prefixes that the caller may read. */
+      /** `Rights`: the prefixes that the caller may read. */
       readonly readable?: readonly string[];
-      /** Whether the caller is an operator. A node of release 0.6.0 or earlier omits it. */
+      /** `Rights`: whether the caller is an operator. A node of release 0.6.0 or earlier omits it. */
       readonly isOperator?: boolean;
+      /** `ChangeMembers`: the desired members after the request. */
       readonly change?: MemberReply;
-      /** The result of checking a cluster that is to join a sharded store. */
+      /** `AdmitGroup`: the result of checking a cluster that is to join a sharded store. */
       readonly admission?: Admission;
-      /** By group, the index of the entry at which the replicas compare their states. */
+      /** `Verify`: by group, the index of the entry at which the replicas compare their states. */
       readonly comparisons?: Readonly<Record<string, number>>;
     }
   | {
@@ -66,9 +72,9 @@ export type AdminReply =
 /**
  * The data that a client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none.
  *
- * The nodes derive a signing key pair from their own shared secret. Each user's secret contains the public key, with
- * which the user's client authenticates the nodes. If the nodes' secret changes, the cluster keeps the old signing
- * keys, so that the secrets issued before still work (../users/rotation.ts).
+ * Authentication is mutual, so a user's secret also contains the nodes' public key. The nodes derive that key pair from
+ * the secret that they share, and so it changes with that secret. The cluster then keeps the old pair, as a "retired
+ * key", so that the users' existing secrets still work (../users/rotation.ts).
  */
 export interface UsersOverview {
   /** The nodes' current public key, which goes into each new secret of a user. */
@@ -96,8 +102,8 @@ export interface KnownPeer {
   /** The incarnation of the peer's data directory. */
   readonly incarnation: string;
   /**
-   * Whether the recording node was new itself, and not yet allowed to vote, when it met the peer. If a majority were
-   * new when they met, they may begin a cluster without the absent nodes; see identity/admission.ts.
+   * Whether the node that keeps this record was fresh when it met the peer: it had a new data directory, and was not
+   * allowed to vote yet. A majority of fresh nodes may begin a cluster without the others; see identity/admission.ts.
    */
   readonly metFresh: boolean;
 }
@@ -106,21 +112,22 @@ export interface KnownPeer {
  * Creates the service with which nodes introduce themselves. Only peers may call it. The caller of `Meet` sends:
  * - its own `id` and `incarnation`;
  * - `replace`, which makes this node overwrite the incarnation that it has recorded for the caller;
- * - optionally `meant`, the incarnation that it expects this node to have.
+ * - optionally `expected`, the incarnation that it has recorded for this node. By that, a new node recognizes a call
+ *   that is meant for an earlier node at its address.
  */
 export function makePeerService(
-  meet: (id: number, incarnation: string, replace: boolean, meant?: string) => Promise<MeetReply>,
+  meet: (id: number, incarnation: string, replace: boolean, expected?: string) => Promise<MeetReply>,
 ): Service {
   return makeService(PEER_SERVICE, {
     Meet: (args: unknown, caller): Promise<MeetReply> => {
-      const [id, incarnation, replace, meant] = Array.isArray(args) ? (args as unknown[]) : [];
+      const [id, incarnation, replace, expected] = Array.isArray(args) ? (args as unknown[]) : [];
       if (typeof id !== "number" || typeof incarnation !== "string" || typeof replace !== "boolean") {
         throw new InvalidArgumentError("malformed request: expected a node id, an incarnation and a boolean");
       }
       if (caller !== undefined && caller.name !== String(id)) {
         throw new InvalidArgumentError(`node "${caller.name}" cannot introduce node ${id}`);
       }
-      return meet(id, incarnation, replace, typeof meant === "string" ? meant : undefined);
+      return meet(id, incarnation, replace, typeof expected === "string" ? expected : undefined);
     },
   });
 }

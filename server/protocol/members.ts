@@ -20,7 +20,10 @@ export const MEMBERS_POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
  */
 export const ANNOUNCEMENTS_SERVICE = "Announcements";
 
-/** The shard map's acknowledgement to a shard group's cluster. It says which of the members' addresses the map has. */
+/**
+ * The argument of the RPC `Receipt` of that service. A sharded store's map lists the addresses of each cluster in the
+ * store. With this message, the map's leader tells one of those clusters which of its members' addresses are listed.
+ */
 export interface MapAck {
   /** The id of the sharded store. */
   readonly store: string;
@@ -29,7 +32,10 @@ export interface MapAck {
   /** The revision of the map, and the generation of the members that it was compared with. */
   readonly revision: number;
   readonly generation: number;
-  /** The addresses of the members that the map has, or null if the map does not follow the members. */
+  /**
+   * The members' addresses that the map lists. It is null if the map is not updated when the members change, for
+   * example because it lists a load balancer instead.
+   */
   readonly servers: readonly string[] | null;
 }
 
@@ -79,11 +85,11 @@ export interface MembershipSource {
 /** Tracks which list of members each client has. A client is identified by the remote address of its connection. */
 export interface PollObserver {
   /**
-   * Called when a poll arrives. Returns the list that the client is known to have, or undefined if that is unknown.
-   * @param proven The current members, if the client has sent their digest and so has proved that it has them.
+   * Called when a poll arrives. Returns the members that the client is known to have, or undefined if that is unknown.
+   * @param clientHas The members that the client has, if its poll shows that: it does if its digest is the current one.
    * @param extraMs How much longer than `POLL_MS` the node may hold this poll.
    */
-  onPoll(address: string, proven: readonly Member[] | undefined, extraMs?: number): readonly Member[] | undefined;
+  onPoll(address: string, clientHas: readonly Member[] | undefined, extraMs?: number): readonly Member[] | undefined;
   /** Called with the members that the node sends in reply to a poll. */
   onReply(address: string, members: readonly Member[]): void;
 }
@@ -134,8 +140,8 @@ export function makeMembersService(source: MembershipSource, node?: PolledNode):
       sentDigest === currentDigest ? current.members : undefined,
       holdMs - POLL_MS,
     );
-    // A client of release 0.2.0 sends no digest. Assume that it has this node's last reply, or else has just asked for
-    // the list.
+    // A client of release 0.2.0 sends no digest. Assume that it has this node's last reply to a poll. If there was
+    // none, assume that it has the current members, from a call of `List`.
     const clientDigest = sentDigest ?? digestOf({ ...current, members: clientMembers ?? current.members });
 
     const reply = (): Membership => {

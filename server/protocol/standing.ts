@@ -32,7 +32,9 @@ export interface Standing {
   readonly clusterIdentity?: string | null;
   /** The address that the node's own configuration gives it. */
   readonly address?: string;
-  /** The address that the node uses for the caller's id, or null if no committed member has that id. */
+  /**
+   * The address at which the node calls the member with the caller's id, or null if no committed member has that id.
+   */
   readonly callsAt?: string | null;
   /** Whether the node leads a group. */
   readonly isLeading?: boolean;

@@ -53,7 +53,7 @@ export interface GroupStatus {
   readonly preferencePausedMs?: number;
   /** The cluster version at `appliedIndex`. */
   readonly clusterVersion?: number;
-  /** The version of the state machine at `appliedIndex`. A version is called "rules": those for applying commands. */
+  /** The version of the state machine at `appliedIndex`. The API calls such a version "rules". */
   readonly rules?: number;
   /** The newest version of a custom state machine that this node can apply. */
   readonly newestRules?: number;
@@ -71,7 +71,7 @@ export interface GroupStatus {
   readonly isChangingMembers?: boolean;
   /**
    * This replica's part in the latest comparison of the replicas' state checksums, or null if there was none. Release
-   * 0.2.0 omits this and the next three.
+   * 0.2.0 omits `comparison`, `isRebuilding`, `rebuilds` and `badSnapshots`.
    */
   readonly comparison?: ComparisonStatus | null;
   /**
@@ -118,8 +118,8 @@ export interface GroupStatus {
 }
 
 /**
- * The `error` in a client's `Sample` of a node that answers, but whose handshake has no cluster identity (the random id
- * of a cluster). The client does not use such a node.
+ * The `error` of a `Sample` if the node answers, but the client does not use it: the node's handshake lacks the cluster
+ * identity, the random id that proves which cluster it belongs to.
  */
 export const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
 
@@ -149,8 +149,8 @@ export interface EtcdStatus {
   /** The revision of the last compaction, or 0. Release 0.2.0 does not report it. */
   readonly compactRevision?: number;
   /**
-   * The revisions that the history has lost since the start before they were compacted. Release 0.2.0 does not report
-   * them.
+   * The number of revisions that the history has evicted although no client had compacted them. It counts from the
+   * node's start. Release 0.2.0 does not report it.
    */
   readonly evictedRevisions?: number;
   /**
@@ -209,9 +209,10 @@ export interface NodeStatus {
   /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
   readonly isOpeningEtcd?: true;
   /**
-   * Present while the node has a `previousSecret`, during a change of the nodes' secret. Existing users authenticate
-   * the nodes by signing keys that derive from the previous secret. So it is "needed" until the cluster has stored
-   * those keys. If the cluster holds a shard map, every shard group must have those keys and the new secret too.
+   * Present while the node has the setting `previousSecret`, during a change of the nodes' secret. It says whether the
+   * operator may remove that setting. The previous secret is "needed" until the cluster has stored the keys that derive
+   * from it, because existing users rely on them. If the cluster holds a shard map, every shard group must have those
+   * keys and the new secret too.
    */
   readonly previousSecret?: "needed" | "removable" | undefined;
   /** Present while the user "default" may read or write every key, although there are named users. */
@@ -262,8 +263,8 @@ export interface NodeStatus {
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
   /**
-   * The internal system group, which holds the desired members from cluster version 2 on. With a secret or TLS, the
-   * same group also holds the users. It is then listed as `groups.users`, and this field is absent.
+   * The internal system group, which holds the users and, from cluster version 2 on, the desired members. A node
+   * without authentication reports it here. A node with a secret or TLS reports it as `groups.users` instead.
    */
   readonly system?: GroupStatus;
   /** The members that the cluster should have, or null if they have never been changed. */

@@ -21,7 +21,7 @@ import { GroupConnection } from "./group-connection.js";
 export interface StoreRoutesOptions extends Pick<ShardOptions, "maxBytes" | "onWaiting"> {
   /** The credentials and settings for the connections to other clusters. */
   readonly link: LinkOptions;
-  /** Returns the endpoints of the group that may hold the shard map. */
+  /** Returns the endpoints of the owner's key/value group. If the store is sharded, that group holds the shard map. */
   readonly servers: () => GroupEnds;
 }
 
@@ -33,7 +33,7 @@ export class StoreRoutes {
   readonly #options: StoreRoutesOptions;
   readonly #connections = new Set<GroupConnection>();
   readonly #mapRestoreListeners: (() => void)[] = [];
-  #map: Clerk | undefined;
+  #mapClerk: Clerk | undefined;
   #isClosed = false;
 
   constructor(options: StoreRoutesOptions) {
@@ -75,8 +75,9 @@ export class StoreRoutes {
   }
 
   /**
-   * Creates the router of some clerks. `onRestored` is called when a group has been restored from a backup. Its
-   * argument says whether a key was in that group, and so has lost its lease.
+   * Creates a router, which sends each call of a clerk to the group that serves its key. The router calls `onRestored`
+   * when a group has been restored from a backup, and so has lost its leases. `isLost(key)` then says whether a key is
+   * in that group.
    */
   router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
     return makeRouter({
@@ -106,24 +107,26 @@ export class StoreRoutes {
   async close(): Promise<void> {
     this.#isClosed = true;
     const closing = Array.from(this.#connections, (connection) => connection.close());
-    if (this.#map !== undefined) closing.push(closeWithin(this.#map, MAP_CLOSE_MS));
+    if (this.#mapClerk !== undefined) closing.push(closeWithin(this.#mapClerk, MAP_CLOSE_MS));
     await Promise.all(closing);
   }
 
   /**
-   * Returns the options that all objects of shards/ take. The first call creates the clerk of the map, which they
-   * share.
+   * Returns the options that all objects of shards/ take. `clock` measures that object's timeouts.
    */
   #shardOptions(clock?: Clock): ShardOptions {
     if (this.#isClosed) throw new ClosedError();
     const { link, servers, ...common } = this.#options;
     const commonWithClock = { ...common, runtime: withClock(link.runtime, clock) };
 
+    // All objects share one clerk of the map, so it keeps the owner's clock. It subscribes to restores through the hook
+    // on its endpoints.
     const onRestored = (listener: () => void): void => void this.#mapRestoreListeners.push(listener);
     const ends = (): GroupEnds => Object.assign(servers(), { [Internal.onRestored]: onRestored });
-    this.#map ??= makeMapClerk(ends(), { ...common, runtime: link.runtime });
+    this.#mapClerk ??= makeMapClerk(ends(), { ...common, runtime: link.runtime });
 
-    // Without `hasJoined`, a call fails if a cluster with the wrong id answers for a group that is not known otherwise.
-    return { ...commonWithClock, map: this.#map, endsOf: (group) => this.open(group).ends() };
+    // These endpoints may lead to a group that is only about to join, so they are not marked as `hasJoined`: a wrong
+    // `clusterId` is then the caller's mistake, and fails the call instead of being retried.
+    return { ...commonWithClock, map: this.#mapClerk, endsOf: (group) => this.open(group).ends() };
   }
 }
