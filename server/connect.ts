@@ -1,11 +1,14 @@
 // `connect` and `KvClient`, the client of a cluster that runs in other processes. Its `clerk` reads and writes keys,
-// `rsm` calls custom state machines, and its other members serve operators. This file wires the parts together:
-// client/discovery.ts finds the members, and client/router.ts carries each call to one of them.
+// `rsm` calls custom state machines, and its other members serve operators. This file wires the parts in client/
+// together:
 //
-// The seeds are the addresses that the program has passed. An "end" is the RPC endpoint of one node. A `Deadline`
-// (client/deadline.ts) is a running timeout, and `deadline.step(ms)` starts a new one on the same clock. There are two
-// clocks: a timeout that the program gives to a call counts all time, but a default one stands still while this process
-// is paused, for example while its event loop is blocked.
+// - `Discovery` finds the members, starting from the seeds: the addresses that the program has passed.
+// - `Router` carries each call to one of the members.
+// - `Reachability` waits for the first connection, and says when calls should fail instead of retrying.
+// - `AdminClient` sends the operators' calls.
+//
+// There are two kinds of timeout. One that the program gives to a call counts all time. One that the client chooses
+// itself (`ownDeadline`) stands still while this process is paused, for example while its event loop is blocked.
 
 import { Clerks, withDefaultTimeout, type Clerk } from "../kvraft/internal.js";
 import {
@@ -14,10 +17,8 @@ import {
   checkOptions,
   checkSettingNames,
   Internal,
-  KvraftError,
   boolean,
   number,
-  pausesOf,
   realRuntime,
   refuseIfSimulated,
   resolveSettings,
@@ -27,52 +28,38 @@ import {
 } from "../runtime/index.js";
 import type { CallOptions, Clock, Runtime } from "../runtime/index.js";
 import type { Client, ClientOptions as ServiceClientOptions } from "../service/internal.js";
-import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
+import type { CallRouter, ChangingServers, Waiting } from "../service/internal.js";
 import { type Keyring, silentLogger } from "../transport/index.js";
 import { clientRoute, shardRoutes } from "./backup/client-route.js";
 import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
-import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
+import { accepted, AdminClient, RequestRefusedError } from "./client/admin-client.js";
 import { ClusterUsers } from "./client/cluster-users.js";
-import {
-  ConnectDeadline,
-  Deadline,
-  deadlineOf,
-  DEFAULT_TIMEOUT_MS,
-  givenTimeout,
-  untilConnected,
-} from "./client/deadline.js";
+import { ConnectDeadline, Deadline, deadlineOf, DEFAULT_TIMEOUT_MS, givenTimeout } from "./client/deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
+import { transferLeadership } from "./client/leadership.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
+import { Reachability } from "./client/reachability.js";
 import { Router } from "./client/router.js";
 import { RsmClients } from "./client/rsm-clients.js";
-import { leaderAmong } from "./client/leader-round.js";
-import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
-import { addressText, nodeOf } from "./config/address-text.js";
+import { addressText } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
 import { clientKeyring } from "./config/credential-files.js";
 import { ConfigError, configured } from "./config/error.js";
-import { resolveSeeds, type Seeds } from "./config/seed-addresses.js";
+import { resolveSeeds, type SeedAddress, type Seeds } from "./config/seed-addresses.js";
 import { DEFAULT_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./monitoring/readiness.js";
-import type { AdminReply } from "./protocol/admin.js";
 import type { NodeStatus, Sample } from "./protocol/status.js";
 import { UnavailableError } from "./protocol/unavailable.js";
 import { ClusterShards } from "./shards/cluster-shards.js";
 import { StoreRoutes } from "./shards/store-routes.js";
 
 export type { ClientOptions, ClientSettings, SeedOptions };
-
-/** A node refused a request. `code` is the error code from that node. */
-export class RequestRefusedError extends KvraftError {
-  static override kvraftName = "RequestRefusedError";
-}
-
-export { UnavailableError };
+export { RequestRefusedError, UnavailableError };
 
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
@@ -80,11 +67,6 @@ const CONNECTION_SETTINGS = {
   connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>"),
   useReserve: setting(boolean, false),
 };
-const RETRY_MS = 50;
-const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
-
-/** The arguments of the admin RPC `Transfer`. A null `target` lets the leader choose. Only a retry has an `ageMs`. */
-type TransferArgs = [group: string, target: number | null, ageMs: number | null, leftMs: number];
 
 /** A client of a cluster. Close it, or the process does not exit. */
 export class KvClient implements AsyncDisposable {
@@ -100,20 +82,13 @@ export class KvClient implements AsyncDisposable {
   readonly #rsmClients: RsmClients;
   readonly #discovery: Discovery;
   readonly #router: Router;
-  readonly #routes: StoreRoutes;
+  readonly #reachability: Reachability;
+  readonly #admin: AdminClient;
+  /** Leads to the shard map and the shard groups, if the store is sharded. Those may be in other clusters. */
+  readonly #storeRoutes: StoreRoutes;
   readonly #group: string;
   readonly #timeoutMs: number;
   readonly #runtime: Runtime;
-  readonly #onWaiting: (waiting: Waiting) => void;
-  /** Once it has passed, the cluster counts as unreachable, unless a node has been reached. */
-  readonly #connectDeadline: Deadline;
-  /**
-   * The template for timeouts that the client chooses itself: `step(ms)` starts one, on the clock that ignores pauses.
-   * Whether the template itself has expired does not matter.
-   */
-  readonly #defaultDeadline: Deadline;
-  #wasReached = false;
-  #isClosed = false;
 
   /** Use `connect`. */
   constructor(options: SeedOptions);
@@ -123,6 +98,7 @@ export class KvClient implements AsyncDisposable {
    */
   constructor(options: SeedOptions, keyring: Keyring | undefined, identity?: string);
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
+    // `configured` rethrows an InvalidArgumentError as a ConfigError.
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
 
     // Take out the options of the client itself. The remaining `settings` describe the cluster and its credentials.
@@ -137,86 +113,90 @@ export class KvClient implements AsyncDisposable {
     this.#timeoutMs = defaultTimeoutOf({ timeoutMs: callTimeoutMs });
     this.#runtime = runtime;
     const validated = resolveSettings(CONNECTION_SETTINGS, { connectTimeoutMs, useReserve });
-    this.#onWaiting = (waiting) => {
+    const reportWaiting = (waiting: Waiting): void => {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
 
-    // Connect to the seeds. `link` holds the options that all connections share.
-    const link = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
-    const linkOn = (clock?: Clock): typeof link => ({ ...link, runtime: withClock(runtime, clock) });
-    this.#discovery = new Discovery(seeds, link, identity);
-    // `ConnectDeadline` applies the default itself, because only the default starts again after a slow DNS lookup.
-    const givenMs = connectTimeoutMs === undefined ? undefined : validated.connectTimeoutMs;
-    this.#connectDeadline = new ConnectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
-    this.#defaultDeadline = deadlineOf(runtime.clock, undefined);
+    // Connect to the seeds.
+    const linkOptions = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
+    this.#discovery = new Discovery(seeds, linkOptions, identity);
+    this.#reachability = new Reachability(this.#discovery, {
+      clock: runtime.clock,
+      connectTimeoutMs: connectTimeoutMs === undefined ? undefined : validated.connectTimeoutMs,
+      onWaiting: reportWaiting,
+    });
     this.#router = new Router(this.#discovery, runtime.clock);
+    const admin = new AdminClient(this.#discovery, this.#router, this.#reachability, runtime.clock);
+    this.#admin = admin;
 
-    // Create the clerks. `#router` picks a node within this cluster. If the store is sharded, `routes` leads to the
-    // group that serves a key, which may be in another cluster.
-    const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
-    const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
-    // The clerks warn if this process starts a periodic job (`Clerk.every`) twice. They count the running jobs in a map
-    // on their runtime, which all clients of the same addresses and group share.
-    const clerkRuntime = options.runtime ?? {
-      ...runtime,
-      [Internal.runningJobs]: runningJobsIn(seeds.map(addressText), group),
+    // Create the clients of the state machines: the clerks, and those that `rsm` returns.
+    const { fatalError } = this.#reachability;
+    const servers = (): ChangingServers => this.#router.servers(group, fatalError);
+    this.#storeRoutes = new StoreRoutes({ link: linkOptions, servers, onWaiting: reportWaiting });
+    const onShardGroupRestored = (isKeyOfGroup: (key: string) => boolean): void => {
+      logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");
+      this.#clerks.loseLeases(isKeyOfGroup);
     };
-    this.#clerks = new Clerks(servers(), { runtime: clerkRuntime, onWaiting: this.#onWaiting }, () =>
-      // The shard router calls back when a shard group has been restored, with a test for the keys of that group.
-      routes.router((isKeyOfRestoredGroup) => {
-        logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");
-        this.#clerks.loseLeases(isKeyOfRestoredGroup);
-      }),
-    );
+    const makeShardRouter = (): CallRouter => this.#storeRoutes.router(onShardGroupRestored);
+    const clerkRuntime = options.runtime ?? withSharedJobs(runtime, seeds, group);
+    this.#clerks = new Clerks(servers(), { runtime: clerkRuntime, onWaiting: reportWaiting }, makeShardRouter);
     this.clerk = this.makeClerk();
 
     this.#rsmClients = new RsmClients({
       runtime,
       timeoutMs: this.#timeoutMs,
-      onWaiting: this.#onWaiting,
-      serversOf: (name, signal) => this.#router.servers(name, this.#fatalError, signal),
+      onWaiting: reportWaiting,
+      serversOf: (name, signal) => this.#router.servers(name, fatalError, signal),
     });
     this.#discovery.onRestored(() => {
       logger.warn({}, "the cluster was restored from a backup; all locks and leases of this client are lost");
       this.#clerks.onRestored();
       this.#rsmClients.onRestored();
-      routes.onRestored();
+      this.#storeRoutes.onRestored();
     });
 
     // Create the operator's interfaces: `shards`, `members` and `users`.
     this.shards = new ClusterShards({
-      routes,
+      routes: this.#storeRoutes,
       group,
       clock: runtime.clock,
       runtime,
-      status: async (timeoutMs) => (await this.#callAny("Status", [], this.#defaultDeadline.step(timeoutMs))).status,
+      status: async (timeoutMs) => (await admin.callAny("Status", [], admin.ownDeadline(timeoutMs))).status,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) =>
-        (await this.#callAny("AdmitGroup", request, this.#defaultDeadline.step(timeoutMs))).admission!,
-      connectTo: (other, clock) => new KvClient(optionsForGroup(linkOn(clock), other), keyring, other.clusterIdentity),
+        (await admin.callAny("AdmitGroup", request, admin.ownDeadline(timeoutMs))).admission!,
+      connectTo: (other, clock) => {
+        const otherOptions = optionsForGroup({ ...linkOptions, runtime: withClock(runtime, clock) }, other);
+        return new KvClient(otherOptions, keyring, other.clusterIdentity);
+      },
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,
-      call: (id, method, args, timeoutMs) => this.#call(id, method, args, this.#defaultDeadline.step(timeoutMs)),
-      statuses: (timeoutMs) => this.#statusOfCurrent(timeoutMs),
+      call: (id, method, args, timeoutMs) => admin.call(id, method, args, admin.ownDeadline(timeoutMs)),
+      statuses: (timeoutMs) => admin.sampleMembersAndPeers(timeoutMs),
     });
+    this.users = this.#makeUsers(runtime.clock, keyring);
+  }
 
-    // `users` measures the timeouts that the program gives. For a call without one, it first calls `Internal.reach`,
-    // which waits for a connection, and then makes the call on a copy whose clock ignores pauses.
-    const usersWithClock = (clock: Clock): ClusterUsers =>
-      new ClusterUsers({
-        runtime: withClock(runtime, clock),
-        get secret() {
-          return keyring.secret;
-        },
-        ask: (method, args, timeoutMs) => this.#callAny(method, args, new Deadline(clock, timeoutMs)),
-        [Internal.reach]: () =>
-          this.#ready(this.#defaultDeadline.step()).then(() => usersWithClock(this.#defaultDeadline.clock)),
-        statuses: async () => (await this.#statusOfAll(this.#defaultDeadline)).flatMap(({ status }) => status ?? []),
-        clientOf: (name) => this.shards.connectTo({ name, servers: this.#discovery.addresses, group: name }, clock),
-      });
-    this.users = usersWithClock(runtime.clock);
+  /** Creates a `ClusterUsers` whose timeouts run on `clock`. */
+  #makeUsers(clock: Clock, keyring: Keyring): ClusterUsers {
+    const admin = this.#admin;
+    return new ClusterUsers({
+      runtime: withClock(this.#runtime, clock),
+      get secret() {
+        return keyring.secret;
+      },
+      ask: (method, args, timeoutMs) => admin.callAny(method, args, new Deadline(clock, timeoutMs)),
+      // A call without a timeout begins here. It waits for a connection, and continues on the clock that ignores
+      // pauses.
+      [Internal.reach]: () => {
+        const deadline = admin.ownDeadline();
+        return this.#reachability.ready(deadline).then(() => this.#makeUsers(deadline.clock, keyring));
+      },
+      statuses: async () => (await admin.sampleMembers(admin.ownDeadline())).flatMap(({ status }) => status ?? []),
+      clientOf: (group) => this.shards.connectTo({ name: group, servers: this.#discovery.addresses, group }, clock),
+    });
   }
 
   /**
@@ -229,60 +209,9 @@ export class KvClient implements AsyncDisposable {
     const timeoutMs = givenTimeout(options.timeoutMs);
     const { clock } = this.#runtime;
     const { seeds } = this.#discovery;
-    await this.#ready(timeoutMs === undefined ? new ConnectDeadline(clock, seeds) : deadlineOf(clock, timeoutMs));
+    const deadline = timeoutMs === undefined ? new ConnectDeadline(clock, seeds) : deadlineOf(clock, timeoutMs);
+    await this.#reachability.ready(deadline);
   }
-
-  async #ready(deadline: Deadline): Promise<void> {
-    const report = (): void =>
-      this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
-    const cancelReport = pausesOf(this.#runtime.clock).afterRunning(WAITING_MS, report);
-
-    // Wait for the first connection. Stop early if most nodes refuse this client.
-    const refused = new AbortController();
-    const attempts = this.#discovery.trustedEnds.map((end) =>
-      untilConnected(end, [deadline], refused.signal).catch((error: unknown) => {
-        if (this.#discovery.refusal() !== null) refused.abort();
-        throw error;
-      }),
-    );
-    try {
-      await Promise.any(attempts);
-    } catch {
-      throw this.#discovery.refusal() ?? this.#unreachableError();
-    } finally {
-      cancelReport();
-    }
-
-    await this.#waitForDiscovery(deadline);
-    // `home` decides which of the addresses lead to the right cluster (client/home.ts).
-    const conflict = this.#discovery.home.refusal();
-    if (conflict !== null) throw conflict;
-  }
-
-  #waitForDiscovery(deadline: Deadline): Promise<void> {
-    return this.#discovery.until(() => this.#discovery.isSettled, Math.min(deadline.timeoutMs, CONNECT_MS));
-  }
-
-  #unreachableError(advice = ""): UnavailableError {
-    const silent = this.#discovery.seeds.filter(({ wasTried }) => !wasTried);
-    const reasons = [
-      this.whyNot(),
-      ...silent.map(({ address }) => `${addressText(address)} has not answered yet`),
-      advice,
-    ];
-    return new UnavailableError(`no node can be reached. ${reasons.filter((reason) => reason !== "").join("; ")}`);
-  }
-
-  /** Returns the error with which calls should fail instead of retrying, or null. See `connectTimeoutMs`. */
-  readonly #fatalError = (): Error | null => {
-    if (this.#isClosed) return new StoppedError("the client was closed before this call completed");
-    this.#wasReached ||= this.#discovery.trustedEnds.some(wasReached);
-    return (
-      this.#discovery.home.refusal() ??
-      this.#discovery.refusal() ??
-      (!this.#wasReached && this.#connectDeadline.leftMs() <= 0 ? this.#unreachableError(WAIT_ADVICE) : null)
-    );
-  };
 
   /** Creates another Clerk on the same connections. Its calls are not ordered with those of other Clerks. */
   makeClerk(): Clerk {
@@ -315,55 +244,13 @@ export class KvClient implements AsyncDisposable {
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
     checkOptions("status", options, ["timeoutMs"]);
     const deadline = deadlineOf(this.#runtime.clock, options.timeoutMs);
-    await this.#waitForMembers(deadline);
-    return this.#statusOf(this.#discovery.reported, deadline.step());
+    await this.#reachability.waitForMembers(deadline);
+    return this.#admin.sample(this.#discovery.reported, deadline.step());
   }
 
   /** @internal Returns the status of every member, also of those that the program has not named. */
   statusOfAll(timeoutMs: number): Promise<Sample[]> {
-    return this.#statusOfAll(this.#defaultDeadline.step(timeoutMs));
-  }
-
-  /**
-   * Waits for the member list, and then for the statuses. Each wait gets the whole timeout of `deadline`, unless
-   * `replyMs` sets that of the second.
-   */
-  async #statusOfAll(deadline: Deadline, replyMs?: number): Promise<Sample[]> {
-    await this.#waitForMembers(deadline.step());
-    return this.#statusOf(this.#discovery.members, deadline.step(replyMs));
-  }
-
-  /** Like `statusOfAll`, but also asks the members that the statuses name and this client has not learned of yet. */
-  async #statusOfCurrent(timeoutMs: number): Promise<Sample[]> {
-    const error = this.#fatalError();
-    if (error !== null) throw error;
-    const samples = await this.#statusOfAll(this.#defaultDeadline, timeoutMs);
-
-    const peers = samples.flatMap(({ status }) => status?.peers ?? []);
-    const unknown = new Map(peers.map(({ id, address }) => [id, nodeOf({ id, address })]));
-    for (const { id } of samples) unknown.delete(id);
-    if (unknown.size > 0) this.#discovery.refresh();
-    const all = [...samples, ...(await this.#statusOf([...unknown.values()], this.#defaultDeadline.step(timeoutMs)))];
-
-    // Wait briefly until the client has its own connection to each node that has replied. It can then do without the
-    // nodes that it knew before, which a change of members may remove.
-    const repliedIds = all.flatMap(({ status }) => status?.id ?? []);
-    await this.#discovery.reach(repliedIds, Math.min(timeoutMs, CONNECT_MS) / 2);
-    return all;
-  }
-
-  #statusOf(nodes: readonly NodeAddress[], deadline: Deadline): Promise<Sample[]> {
-    return Promise.all(
-      nodes.map(async ({ id, host, port }): Promise<Sample> => {
-        const address = `${host}:${port}`;
-        try {
-          const reply = await this.#call(id, "Status", [], deadline);
-          return { id, address, status: statusOf(reply), error: null };
-        } catch (error) {
-          return { id, address, status: null, error: (error as Error).message };
-        }
-      }),
-    );
+    return this.#admin.sampleMembers(this.#admin.ownDeadline(timeoutMs));
   }
 
   /**
@@ -374,7 +261,7 @@ export class KvClient implements AsyncDisposable {
     checkOptions("canStop", options, CALL_OPTIONS);
     const { signal, timeoutMs } = options;
     const deadline = deadlineOf(this.#runtime.clock, timeoutMs);
-    const readiness = checkReadiness(() => this.#statusOfAll(deadline), deadline.clock);
+    const readiness = checkReadiness(() => this.#admin.sampleMembers(deadline), deadline.clock);
     return stopVerdict(await withDeadline(deadline.clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
@@ -383,48 +270,25 @@ export class KvClient implements AsyncDisposable {
    * Resolves to the id of the new leader.
    * @throws RequestRefusedError with the leader's code; UnavailableError; TimeoutError
    */
-  async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
-    const { clock } = this.#runtime;
-    checkOptions("transferLeadership", options, ["timeoutMs"]);
-    const deadline = deadlineOf(clock, options.timeoutMs);
-    const { id: oldLeader, preferredLeaders = [] } = await this.#findLeader(deadline, null);
-    // If the target leads already, there is usually nothing to do. But with `preferredLeaders` the leader must still
-    // get the request, which stops it from handing over to a preferred node.
-    if (target === oldLeader && preferredLeaders.length === 0) return oldLeader;
-
-    // Sends one Transfer RPC. A retry goes to the present leader, and says how long ago the first attempt ended, so
-    // that the leader can refuse it if a newer transfer has begun since.
-    const request: TransferRoute["request"] = async (retry) => {
-      const leftMs = deadline.leftMs();
-      const args: TransferArgs = [this.#group, target ?? null, retry?.ageMs ?? null, leftMs];
-      const reply = await this.#call(retry?.leader ?? oldLeader, "Transfer", args, deadline.step(leftMs));
-      // Any user may ask for the leader that the group already has.
-      if (!reply.ok && reply.code === "NOT_PERMITTED" && target === oldLeader) return;
-      accepted(reply);
+  transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
+    const access = {
+      group: this.#group,
+      clock: this.#runtime.clock,
+      discovery: this.#discovery,
+      reachability: this.#reachability,
+      admin: this.#admin,
     };
-    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== oldLeader : id === target);
-    const targets: TransferRoute["targets"] = (step) => this.#statusOf(this.#discovery.members.filter(isTarget), step);
-    await transfer({ clock, group: this.#group, request, targets }, deadline);
-    if (target === oldLeader) return oldLeader;
-
-    // The old leader has stepped down. See who wins the election.
-    const steppedDownAt = clock.now();
-    const { id: elected } = await this.#findLeader(deadline, null);
-    if (target === undefined ? elected !== oldLeader : elected === target) return elected;
-
-    // A target that stalls while it syncs its vote misses writes, and loses its election. Ask the winner once more.
-    await request({ leader: elected, ageMs: clock.now() - steppedDownAt });
-    return (await this.#findLeader(deadline, elected)).id;
+    return transferLeadership(access, target, options);
   }
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
   async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
     checkOptions("snapshot", options, ["timeoutMs"]);
     const deadline = deadlineOf(this.#runtime.clock, options.timeoutMs);
-    await this.#waitForMembers(deadline);
+    await this.#reachability.waitForMembers(deadline);
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
-    return statusOf(await this.#call(node, "Snapshot", [this.#group], deadline.step()));
+    return accepted(await this.#admin.call(node, "Snapshot", [this.#group], deadline.step())).status;
   }
 
   /**
@@ -438,9 +302,9 @@ export class KvClient implements AsyncDisposable {
     const route: VerifyRoute = {
       // `verify` runs its own timeout. `deadlineOf` only picks the clock, which ignores pauses if no timeout is given.
       clock: deadlineOf(this.#runtime.clock, options?.timeoutMs).clock,
-      statuses: () => this.#statusOfCurrent(DEFAULT_TIMEOUT_MS),
+      statuses: () => this.#admin.sampleMembersAndPeers(DEFAULT_TIMEOUT_MS),
       begin: async () =>
-        (await this.#callAny("Verify", [], this.#defaultDeadline.step(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
+        (await this.#admin.callAny("Verify", [], this.#admin.ownDeadline(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
     };
     return verify(route, options);
   }
@@ -458,7 +322,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   #backupRoute(): BackupRoute {
-    return clientRoute(this.#runtime, this.#discovery, this.#router, this.#fatalError);
+    return clientRoute(this.#runtime, this.#discovery, this.#router, this.#reachability.fatalError);
   }
 
   /** The ids of the nodes that `status` reports, as far as the client has learned them. See `ready`. */
@@ -468,77 +332,29 @@ export class KvClient implements AsyncDisposable {
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
-    const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
-      if (isRemoved) return [];
-      const trouble = end.about().trouble ?? objection;
-      const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
-      return trouble === null ? [] : [`${name}: ${trouble}`];
-    });
-    return reasons.join("; ");
+    return this.#reachability.whyNot();
   }
 
   /** Ends this client's sessions and closes its connections. Calls still pending after a second fail with STOPPED. */
   async close(): Promise<void> {
     await Promise.all([this.#clerks[Symbol.asyncDispose](), this.#rsmClients.close()]);
-    await this.#routes.close();
-    this.#isClosed = true;
+    await this.#storeRoutes.close();
+    this.#reachability.close();
     await this.#discovery.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-
-  /** Polls until a node other than `excludedId` reports that it is the leader, and returns its status. */
-  async #findLeader(deadline: Deadline, excludedId: number | null): Promise<NodeStatus> {
-    const leader = await deadline.poll(RETRY_MS, async (leftMs) => {
-      const timeoutMs = Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5);
-      await this.#waitForMembers(deadline.step(timeoutMs));
-      const answers = this.#discovery.members.map(async (node) => {
-        const [{ id, status }] = (await this.#statusOf([node], deadline.step(timeoutMs))) as [Sample];
-        if (status !== null && status.groups[this.#group] === undefined) this.#throwUnknownGroup(id, status);
-        return status;
-      });
-      const found = await leaderAmong(answers, this.#group);
-      return found?.id === excludedId ? undefined : found;
-    });
-    if (leader !== undefined) return leader;
-    throw new UnavailableError(`no ${excludedId === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);
-  }
-
-  #throwUnknownGroup(id: number, status: NodeStatus): never {
-    const known = Object.keys(status.groups).join(", ");
-    throw new ConfigError("group", `node ${id} has no group "${this.#group}"; it has ${known}`);
-  }
-
-  /** Waits for the member list. If the seeds have ids, they stand in for it while no node answers. */
-  #waitForMembers(deadline: Deadline): Promise<void> {
-    return this.nodes.length === 0 ? this.#ready(deadline) : this.#waitForDiscovery(deadline);
-  }
-
-  /** Sends an admin RPC that any node can serve to the first connected node. */
-  async #callAny(method: string, args: unknown, deadline: Deadline): Promise<AdminReply & { ok: true }> {
-    await this.#ready(deadline);
-    const reply = await deadline.poll(RETRY_MS, async (leftMs) => {
-      const nodeId = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
-      return nodeId === undefined ? undefined : this.#call(nodeId, method, args, deadline.step(leftMs));
-    });
-    if (reply !== undefined) return accepted(reply);
-    throw new UnavailableError(`no node has answered within ${deadline.timeoutMs} ms. ${this.whyNot()}`);
-  }
-
-  #call(id: number, method: string, args: unknown, deadline: Deadline): Promise<AdminReply> {
-    return callAdmin(this.#router, this.#discovery, id, method, args, deadline);
-  }
 }
 
-/** Returns a successful reply. @throws RequestRefusedError for any other */
-function accepted(reply: AdminReply): AdminReply & { ok: true } {
-  if (reply.ok) return reply;
-  throw new RequestRefusedError(reply.code, reply.message);
+/**
+ * Returns a runtime for the clerks that has a count of the running periodic jobs (`Clerk.every`). All clients of the
+ * same addresses and group share that count, so that the clerks can warn if this process starts a job twice.
+ */
+function withSharedJobs(runtime: Runtime, seeds: readonly SeedAddress[], group: string): Runtime {
+  return { ...runtime, [Internal.runningJobs]: runningJobsIn(seeds.map(addressText), group) };
 }
-
-const statusOf = (reply: AdminReply): NodeStatus => accepted(reply).status;
 
 /**
  * Creates a client of a cluster that runs in other processes. One address is enough: the client learns the members from
@@ -570,12 +386,14 @@ export function connect(first?: Seeds | WithUnits<ClientSettings>, second?: With
   if (!isSeeds(target)) {
     const part = ["host", "port"].find((name) => Object.hasOwn(target ?? {}, name));
     if (part !== undefined) throw new ConfigError(part, `connect has no option ${part}; write connect("host:port")`);
+    if (options !== undefined) {
+      throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
+    }
 
     // Only a plain object without a `nodes` property asks to find the cluster. `nodes: undefined` is an error, because
     // a variable that was meant to name the cluster is probably unset.
     const findsCluster = target?.constructor === Object && !Object.hasOwn(target, "nodes");
-    if (options === undefined) return new KvClient(findsCluster ? withFoundCluster(target) : target);
-    throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
+    return new KvClient(findsCluster ? withFoundCluster(target) : target);
   }
 
   // The form connect(addresses, options).

@@ -1,17 +1,12 @@
-// A node's address book, and its way to call the other nodes. `Peers` follows the member lists in the logs of all
-// groups, keeps a connection to each member (connections.ts), and gives each group its RPC endpoints.
-//
-// `addressOf` takes a member's address from the first of these sources that has one:
-//
-// 1. The member list in the log. If the member was found elsewhere, `redirect` overrides that address.
-// 2. The configuration. The list with which a cluster begins has no addresses.
-// 3. A hint: an address that the member has announced when it connected, or that a peer has reported.
+// A node's way to call the other nodes. `Peers` follows the member lists in the logs of all groups, looks up each
+// member's address (address-book.ts), keeps a connection to it (connections.ts), and gives each group its RPC
+// endpoints.
 //
 // Three terms recur. An end is an RPC endpoint. A node's standing is its report on itself and on the members
 // (../protocol/standing.ts). A stranger is a node of another cluster.
 //
-// The class has three parts, in this order: the address book, the RPC endpoints and admin calls, and the state of the
-// connections.
+// The class has four parts, in this order: the members, the groups' RPC endpoints, the admin calls, and the state of
+// the connections.
 
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
@@ -28,14 +23,13 @@ import { groupEnd } from "../protocol/group-routes.js";
 import type { Membership } from "../protocol/members.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import type { NodeStatus, PeerStatus, Sample } from "../protocol/status.js";
+import { AddressBook, MAX_HINTS, nodeAt, type MemberAddress } from "./address-book.js";
 import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
 import { CrashHints } from "./crash-hints.js";
 import { refusalOf } from "./local-end.js";
 
 /** The timeout of an admin RPC to a peer. */
 const ADMIN_TIMEOUT_MS = 1000;
-/** Maximum number of nodes whose address is remembered although no list of this node has it. */
-const MAX_HINTS = 64;
 
 /**
  * Whether an RPC can carry entries or snapshots. Heartbeats and votes must not queue behind those (head-of-line
@@ -62,36 +56,22 @@ export class Peers {
     "forwarding" | "instanceId" | "clusterIdentity" | "anyNodeId" | "onPeer" | "onPeerGone" | "onStranger"
   >;
 
-  /** The nodes of other clusters that have called this one. Here and below, a key is `keyOf`: "id=host:port". */
+  /** The nodes of other clusters that have called this one. The key is their `keyOf`. */
   readonly #strangers = new Map<string, NodeAddress>();
   /** The other members, each with its connection. */
   #peers: readonly Peer[] = [];
-  /** The addresses exactly as the member lists in the logs have them. */
-  #listedAddresses: readonly NodeAddress[] = [];
   /** The generation of the newest member list. It rises with each change of members. */
   #generation = 0;
   /** The groups' logs. There are none while the node is starting, until `follow` is called. */
   #logs: readonly MemberSource[] = [];
-  /**
-   * The addresses that callers have announced or peers have reported. A node that lags knows its leader only by these.
-   */
-  readonly #hints = new Map<number, NodeAddress>();
-  /** Maps the key of an outdated address in a member list to the address at which that member was found. */
-  readonly #redirects = new Map<string, NodeAddress>();
-  /** Counts the changes of addresses, so that an end knows when to look its address up again. */
-  #addressVersion = 0;
 
   readonly #idListeners = new Set<() => void>();
   readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
-
-  /**
-   * The address that each peer has last announced. It is kept apart from `#hints`, where an outdated member list may
-   * overwrite it, because a peer announces it only once per connection.
-   */
-  readonly #announcedAddresses = new Map<number, NodeAddress>();
+  readonly #addresses: AddressBook;
 
   readonly #config: ResolvedNode;
+  /** The record of the node's data directory, which is stored in node.json. */
   readonly #identity: Identity;
   readonly #clock: Clock;
   /** The random id of this process. It changes with every restart. */
@@ -106,6 +86,7 @@ export class Peers {
     const { address, myid, clusterId, engine } = config;
     this.#config = config;
     this.#identity = identity;
+    this.#addresses = new AddressBook(config.nodes);
     this.#clock = options.runtime.clock;
     this.#bootId = randomToken(options.runtime);
     const instanceId = (): string | null => identity.announcedInstance;
@@ -120,11 +101,14 @@ export class Peers {
       forwarding: { bootId: this.#bootId, peerOf: (id) => this.#peers.find((peer) => String(peer.id) === id)?.end },
       instanceId,
       clusterIdentity,
+      // The members change, so the listener accepts an authenticated node whatever its id.
       anyNodeId: true,
       onStranger: (id, advertised) => this.#noteStranger(Number(id), advertised),
       onPeer: (id, advertised) => {
         crashes.onConnected(Number(id));
-        this.#noteCaller(Number(id), advertised);
+        const peer = { id: Number(id), address: advertised };
+        this.#addresses.noteAnnounced(peer);
+        this.hint(peer);
       },
       onPeerGone: (nodeId) => {
         for (const { id, end } of this.#peers) if (String(id) === nodeId) crashes.onDisconnected(id, end);
@@ -133,10 +117,8 @@ export class Peers {
 
     // Outgoing connections.
     const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
-    // This runs whenever a connection or node.json has changed.
-    const onChange = (): void => {
-      // `membership` may differ now: a new connection brings a member's boot id, and node.json has the cluster's
-      // identity.
+    const onConnectionOrIdentityChange = (): void => {
+      // `membership` may differ now: a new connection brings a member's boot id, and `identity` has the cluster's id.
       this.#notifyMembershipListeners();
       for (const { id, end } of this.#peers) {
         crashes.check(id, end);
@@ -145,7 +127,7 @@ export class Peers {
         end.openBulk();
       }
     };
-    identity.onChange = onChange;
+    identity.onChange = onConnectionOrIdentityChange;
     this.#connections = new PeerConnections({
       ...options,
       ...caller,
@@ -153,12 +135,23 @@ export class Peers {
       engine,
       isBulk,
       isUntimed: isSlowAdminCall,
-      onChange,
+      onChange: onConnectionOrIdentityChange,
     });
 
     this.#refreshMembers();
-    // After a restore from a backup, node.json has the addresses of the cluster's first members.
+    // After a restore from a backup, the data directory has the addresses of the cluster's first members.
     for (const node of identity.restoredNodes) this.hint(node);
+  }
+
+  // The members.
+
+  get myid(): number {
+    return this.#config.myid;
+  }
+
+  /** The ids of the other members. */
+  get ids(): number[] {
+    return this.#peers.map(({ id }) => id);
   }
 
   /** Follows the members of these logs from now on. */
@@ -179,34 +172,6 @@ export class Peers {
     return () => void this.#membershipListeners.delete(listener);
   }
 
-  /**
-   * Tells the peers that this node is listening, because it gets no heartbeats until they have reconnected. The signal
-   * is a request for their standing, which older releases accept too. A peer that misses it reconnects after its
-   * backoff.
-   */
-  inviteReconnects(): void {
-    for (const node of this.nodes) {
-      if (node.id === this.#config.myid) continue;
-      const connected = this.#connections.to(node)?.end.ready({ timeoutMs: ADMIN_TIMEOUT_MS });
-      connected?.then(() => this.standingOf(node)).catch(() => {});
-    }
-  }
-
-  /** Reconnects to node `id` without waiting out the backoff, because it is known to be listening. */
-  skipBackoff(id: number): void {
-    this.#connections.skipBackoff(id);
-  }
-
-  /** Remembers the address that a peer has announced in its handshake. Beyond `MAX_HINTS`, the oldest is forgotten. */
-  #noteCaller(id: number, address: string): void {
-    const node = nodeAt(id, address);
-    if (node !== undefined && node.port !== 0) this.#announcedAddresses.set(id, node);
-    if (this.#announcedAddresses.size > MAX_HINTS) {
-      this.#announcedAddresses.delete(this.#announcedAddresses.keys().next().value as number);
-    }
-    this.hint({ id, address });
-  }
-
   #noteStranger(id: number, address: string): void {
     const node = nodeAt(id, address);
     if (node !== undefined && this.#strangers.size < MAX_HINTS) this.#strangers.set(keyOf(node), node);
@@ -225,22 +190,14 @@ export class Peers {
 
   /** Calls `member` at `node` from now on, instead of at its listed address, until no list has that address. */
   redirect(member: Member, node: NodeAddress): void {
-    const listed = nodeAt(member.id, member.address);
-    // Do nothing if the member has no listed address, or if its calls already go to `node`.
-    if (listed === undefined || keyOf(this.#redirects.get(keyOf(listed)) ?? listed) === keyOf(node)) return;
-
-    this.#redirects.set(keyOf(listed), node);
-    this.#refreshMembers();
+    const isChanged = this.#addresses.redirect(member, node);
+    if (isChanged) this.#refreshMembers();
   }
 
   /** Remembers where a node can be reached. The address counts only if neither a list nor the configuration has one. */
-  hint({ id, address }: Pick<Member, "id" | "address">): void {
-    const node = nodeAt(id, address);
-    const known = this.#hints.get(id);
-    if (node === undefined || node.port === 0 || (known !== undefined && keyOf(known) === keyOf(node))) return;
-    this.#hints.set(id, node);
-    if (this.#hints.size > MAX_HINTS) this.#hints.delete(this.#hints.keys().next().value as number);
-    this.#refreshMembers();
+  hint(member: MemberAddress): void {
+    const isChanged = this.#addresses.hint(member);
+    if (isChanged) this.#refreshMembers();
   }
 
   /** Derives the members and their addresses anew, connects to them, and notifies the listeners. */
@@ -249,20 +206,12 @@ export class Peers {
     // The committed members stay reachable during a change, because one of them may still lead.
     const lists = this.#logs.map((log) => log.members()).flatMap(({ committed, latest }) => [committed, latest]);
     lists.sort((a, b) => a.generation - b.generation);
-
-    // Forget the redirect of each address that has left the lists.
-    const listed = lists.flatMap(({ members }) => members.flatMap(({ id, address }) => nodeAt(id, address) ?? []));
-    for (const key of this.#listedAddresses.map(keyOf)) {
-      const isStillListed = listed.some((node) => keyOf(node) === key);
-      if (!isStillListed) this.#redirects.delete(key);
-    }
-    this.#listedAddresses = listed;
-    this.#addressVersion++;
+    this.#addresses.setLists(lists);
 
     // Find the address at which to call each member. If the lists differ, the newest comes last, and wins in the Map.
     const resolved = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
     const all = resolved.length > 0 ? resolved : configured;
-    const idsBefore = String(this.ids);
+    const peerIdsBefore = String(this.ids);
     this.#generation = lists.at(-1)?.generation ?? 0;
     this.nodes = [...new Map(all.map((node) => [node.id, node])).values()].sort((a, b) => a.id - b.id);
 
@@ -272,26 +221,15 @@ export class Peers {
       return connection === undefined ? [] : [{ ...node, end: connection.end }];
     });
 
-    if (String(this.ids) !== idsBefore) for (const listener of this.#idListeners) listener();
+    if (String(this.ids) !== peerIdsBefore) {
+      for (const listener of this.#idListeners) listener();
+    }
     this.#notifyMembershipListeners();
   }
 
-  /**
-   * Returns the address at which to call a member, or undefined if none of the sources at the top of this file has one.
-   */
-  addressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
-    const listed = nodeAt(id, address);
-    if (listed !== undefined) return this.#redirects.get(keyOf(listed)) ?? listed;
-    return this.#config.nodes.find((node) => node.id === id) ?? this.#hints.get(id);
-  }
-
-  get myid(): number {
-    return this.#config.myid;
-  }
-
-  /** The ids of the other members. */
-  get ids(): number[] {
-    return this.#peers.map(({ id }) => id);
+  /** Returns the address at which to call a member, or undefined if it is unknown. */
+  addressOf(member: MemberAddress): NodeAddress | undefined {
+    return this.#addresses.addressOf(member);
   }
 
   /**
@@ -299,30 +237,27 @@ export class Peers {
    * of.
    */
   contacts(): NodeAddress[] {
-    const all = [
-      ...this.nodes,
-      ...this.#listedAddresses,
-      ...this.#config.nodes,
-      ...this.#hints.values(),
-      ...this.#announcedAddresses.values(),
-    ];
+    const all = [...this.nodes, ...this.#addresses.all()];
     return [...new Map(all.map((node) => [keyOf(node), node])).values()].filter(({ id }) => id !== this.#config.myid);
   }
 
   /**
    * Fills in the addresses and incarnations (ids of data directories) that `list` lacks and this node knows. `own` is
-   * this node's address. Pass it if the configured port is 0.
+   * this node's address. Pass it if the configured port is 0, which stands for any free port.
    */
   complete(list: MemberList, own: Omit<NodeAddress, "id"> = this.#config.address): MemberList {
     const identity = this.#identity;
     const members = list.members.map((member): Member => {
       const isOwn = member.id === this.#config.myid;
       const address = isOwn ? own : this.addressOf(member);
-      const known = isOwn ? identity.incarnation : identity.incarnationOf(member.id);
+      const recorded = isOwn ? identity.incarnation : identity.incarnationOf(member.id);
+      const knownAddress = address === undefined ? "" : addressText(address);
+      // Without a data directory, each start has a new incarnation, so none belongs in a list.
+      const knownIncarnation = identity.isPersistent ? (recorded ?? "") : "";
       return {
         ...member,
-        address: member.address || (address === undefined ? "" : addressText(address)),
-        incarnation: member.incarnation || (identity.isPersistent ? (known ?? "") : ""),
+        address: member.address || knownAddress,
+        incarnation: member.incarnation || knownIncarnation,
       };
     });
     return { ...list, members };
@@ -330,6 +265,7 @@ export class Peers {
 
   /** Returns the current members, this node included. Clients learn them from this function alone. */
   membership(): Membership {
+    // The one member that is not among the peers is this node.
     const bootIdOf = (id: number): string => this.#peers.find((peer) => peer.id === id)?.end.bootId ?? this.#bootId;
     return {
       generation: this.#generation,
@@ -342,29 +278,26 @@ export class Peers {
     };
   }
 
-  // RPC endpoints and admin calls.
+  // The groups' RPC endpoints.
 
   /** Returns an RPC endpoint for the group on `member`. Calls resolve with null while its address is unknown. */
-  endOf(member: Pick<Member, "id" | "address">, group: string): ClientEnd {
-    return this.#endAt(member.id, () => this.addressOf(member), group);
+  endOf(member: MemberAddress, group: string): ClientEnd {
+    return this.#cachingEnd(member.id, () => this.addressOf(member), group);
   }
 
-  /**
-   * Returns an RPC endpoint for the group at the newest hint for node `id`, whatever the lists say. That is usually the
-   * address that the node announced when it last connected.
-   */
+  /** Like `endOf`, but leads to the node that has last called under `id`, whatever the lists say. */
   callerEndOf(id: number, group: string): ClientEnd {
-    const end = (): ClientEnd => this.#endAt(id, () => this.#hints.get(id), group);
+    const end = (): ClientEnd => this.#cachingEnd(id, () => this.#addresses.callerAddressOf(id), group);
     return { call: (method, args, hint) => end().call(method, args, hint) };
   }
 
-  /** Returns an end that caches its connection, until that closes or some address changes. */
-  #endAt(id: number, addressOf: () => NodeAddress | undefined, group: string): ClientEnd {
+  /** Returns an end that calls `addressOf` again only when its connection has closed, or some address has changed. */
+  #cachingEnd(id: number, addressOf: () => NodeAddress | undefined, group: string): ClientEnd {
     let route: { readonly connection: PeerConnection; readonly end: ClientEnd } | undefined;
-    let seenVersion = this.#addressVersion;
+    let seenVersion = this.#addresses.version;
     const current = (): ClientEnd | undefined => {
-      if (route === undefined || route.connection.isClosed || seenVersion !== this.#addressVersion) {
-        seenVersion = this.#addressVersion;
+      if (route === undefined || route.connection.isClosed || seenVersion !== this.#addresses.version) {
+        seenVersion = this.#addresses.version;
         const address = addressOf();
         const connection = address && this.#connections.to(address);
         route = connection && { connection, end: groupEnd(connection.end, group) };
@@ -389,6 +322,8 @@ export class Peers {
       },
     };
   }
+
+  // Admin calls.
 
   /**
    * Sends an admin RPC to a peer. Resolves to null if there is no reply within a second, and also if the peer refuses
@@ -430,8 +365,8 @@ export class Peers {
 
   /** Asks a node of another cluster for its standing. Resolves to null if it does not answer. */
   async standingOfStranger(node: NodeAddress, signal?: AbortSignal): Promise<Standing | null> {
-    // A stranger refuses a handshake that names this cluster's identity, so both kinds of connection omit it. If this
-    // cluster was restored from a backup, `probe` also hides that restore's instance id, and this node's address.
+    // A stranger refuses a handshake that names this cluster's identity, so open a connection that omits it. If this
+    // cluster was restored from a backup, the connection must also hide that restore's id, and this node's address.
     const isRestored = this.#identity.instanceId !== null;
     const end = isRestored ? this.#connections.probe(node) : this.#connections.anonymous(node);
     const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, ...(signal && { signal }) };
@@ -451,8 +386,8 @@ export class Peers {
     if (end === undefined) return null;
     const deadline = { timeoutMs };
 
-    // A connection that has just been opened may need longer than a call waits for it, so wait for it first. It may be
-    // that new if this node is still starting (it has no logs yet), or if `node` is no member.
+    // A call waits only briefly for its connection, and a first handshake may take longer. So wait here if the
+    // connection may be new: this node is still starting (it has no logs yet), or `node` is no member.
     const { status, error } = end.state();
     const mayBeJustOpened = this.#logs.length === 0 || !this.#peers.some((peer) => peer.end === end);
     if (status === "connecting" && error === null && mayBeJustOpened) {
@@ -462,6 +397,24 @@ export class Peers {
   }
 
   // The state of the connections.
+
+  /**
+   * Tells the peers that this node is listening, because it gets no heartbeats until they have reconnected. The signal
+   * is a request for their standing, which older releases accept too. A peer that misses it reconnects after its
+   * backoff.
+   */
+  inviteReconnects(): void {
+    for (const node of this.nodes) {
+      if (node.id === this.#config.myid) continue;
+      const connected = this.#connections.to(node)?.end.ready({ timeoutMs: ADMIN_TIMEOUT_MS });
+      connected?.then(() => this.standingOf(node)).catch(() => {});
+    }
+  }
+
+  /** Reconnects to node `id` without waiting out the backoff, because it is known to be listening. */
+  skipBackoff(id: number): void {
+    this.#connections.skipBackoff(id);
+  }
 
   /** Returns an error if most peers refuse this node; see `refusalOf`. */
   refusal(): RefusedError | null {
@@ -487,7 +440,9 @@ export class Peers {
   /** Returns the round-trip time to the nearest majority, which includes this node. */
   roundTripMs(): number {
     const times = this.#peers.map(({ end }) => end.state().roundTripMs).sort((a, b) => a - b);
-    return times[Math.ceil(times.length / 2) - 1] ?? 0;
+    // This node and half of its peers, rounded up, are a majority.
+    const peersNeeded = Math.ceil(times.length / 2);
+    return times[peersNeeded - 1] ?? 0;
   }
 
   /** Returns the round-trip time of the last ping to each connected peer, in milliseconds, by id. */
@@ -513,10 +468,4 @@ export class Peers {
   async close(): Promise<void> {
     await this.#connections.close();
   }
-}
-
-/** The inverse of `addressText`. Returns undefined for "", the unknown address. */
-function nodeAt(id: number, address: string): NodeAddress | undefined {
-  const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(address) ?? [];
-  return host === undefined || Number(port) > 65_535 ? undefined : { id, host, port: Number(port) };
 }

@@ -112,22 +112,22 @@ export interface KnownPeer {
  * Creates the service with which nodes introduce themselves. Only peers may call it. The caller of `Meet` sends:
  * - its own `id` and `incarnation`;
  * - `replace`, which makes this node overwrite the incarnation that it has recorded for the caller;
- * - optionally `expected`, the incarnation that it has recorded for this node. By that, a new node recognizes a call
+ * - optionally `meant`, the incarnation that it has recorded for this node. By that, a new node recognizes a call
  *   that is meant for an earlier node at its address.
  */
 export function makePeerService(
-  meet: (id: number, incarnation: string, replace: boolean, expected?: string) => Promise<MeetReply>,
+  meet: (id: number, incarnation: string, replace: boolean, meant?: string) => Promise<MeetReply>,
 ): Service {
   return makeService(PEER_SERVICE, {
     Meet: (args: unknown, caller): Promise<MeetReply> => {
-      const [id, incarnation, replace, expected] = Array.isArray(args) ? (args as unknown[]) : [];
+      const [id, incarnation, replace, meant] = Array.isArray(args) ? (args as unknown[]) : [];
       if (typeof id !== "number" || typeof incarnation !== "string" || typeof replace !== "boolean") {
         throw new InvalidArgumentError("malformed request: expected a node id, an incarnation and a boolean");
       }
       if (caller !== undefined && caller.name !== String(id)) {
         throw new InvalidArgumentError(`node "${caller.name}" cannot introduce node ${id}`);
       }
-      return meet(id, incarnation, replace, typeof expected === "string" ? expected : undefined);
+      return meet(id, incarnation, replace, typeof meant === "string" ? meant : undefined);
     },
   });
 }

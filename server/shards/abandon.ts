@@ -5,11 +5,11 @@
 // and `--above` is a number that their new revisions must exceed. The command takes these steps:
 //
 // 1. It checks that the group is down, and reads the backup.
-// 2. It plans each shard's fate (shards/abandon/plan.ts), and chooses the floor: a revision above any that the lost
-//    group can have given out.
+// 2. It plans each shard's fate (shards/abandon/plan.ts), and chooses the floor. That is one number above all revisions
+//    that the lost group can have given out, and above all epochs, which count a shard's moves.
 // 3. It stores its flags in the shard map, as the intent record, and then a configuration without the group.
-// 4. shards/abandon/abandoner.ts fences the shards: it raises their epochs (their counters of moves) to the floor, so
-//    that the lost group's copies are outdated. It then installs the shards in other groups.
+// 4. shards/abandon/abandoner.ts fences the shards: it raises their epochs to the floor, so that the lost group's
+//    copies are outdated. It then installs the shards in other groups, where their revisions continue from the floor.
 //
 // The fence cannot be undone, so an interrupted command must be repeated.
 //
@@ -26,7 +26,8 @@ import { pausesOf } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
 import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
 import { checkApplied, checkNeedsNoBackup, type Intent, type RefillFlags } from "../../shards/internal.js";
-import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import type { AbandonPlan, Fate, GroupReport, GroupSample, Reports } from "../../shards/internal.js";
+import type { ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { BackupFileError } from "../backup/errors.js";
 import { revisionOfClock } from "../backup/floor.js";
@@ -38,6 +39,7 @@ import { lastConfigWith } from "./last-config.js";
 import { checkLost } from "./lost-group.js";
 import { planOf } from "./plan.js";
 import type { AbandonReport, LostShard, PlannedMove, ShardPlan, ShardProgress } from "./plan.js";
+import { sampleGroups } from "./reports.js";
 
 export interface AbandonRequest {
   readonly name: string;
@@ -49,10 +51,21 @@ export interface AbandonRequest {
   readonly onProgress: ((progress: ShardProgress) => void) | undefined;
 }
 
+/** The callbacks with which the abandoner reports its steps. */
+interface ProgressHooks {
+  readonly onFenced: () => void;
+  readonly onPlaced: (fate: Fate) => void;
+}
+
 /** The timeout for a cluster's status, and for the groups' reports on their shards. */
 const REPORT_MS = 5000;
 /** The check that the group is lost is repeated if reading the backup has taken longer than this. */
 const RECHECK_MS = 10_000;
+/**
+ * A group may use this many epochs above the one that the map has recorded for a shard. A cancelled move takes up to
+ * two, and an earlier run of this command takes one.
+ */
+const UNRECORDED_EPOCHS = 2;
 
 /** One run of the command. */
 export class Abandoning {
@@ -90,16 +103,15 @@ export class Abandoning {
     const spool = this.#makeSpool();
     try {
       const checkedAtMs = runtime.clock.now();
-      const saved = from === undefined ? undefined : await this.#readBackup(from, state, spool);
+      const backup = from === undefined ? undefined : await this.#readBackup(from, state, spool);
       if (runtime.clock.now() - checkedAtMs > RECHECK_MS) runningNodes = await checkIsDown();
 
-      const { revision, ...plan } = await this.#giveAway(group, saved);
+      const { revision, ...plan } = await this.#giveAway(group, backup);
       this.isFenced = false;
 
-      // This throws if `--from` or `--above` came too late for a shard that an earlier command gave away.
-      checkApplied(name, this.#intent, this.#flagsOf(saved));
+      this.#checkFlagsCameInTime(backup);
       const lost = [...this.#lost.values()].sort((a, b) => a.shard - b.shard);
-      const abandoned: AbandonReport = { lost, revision, running: runningNodes, backup: saved?.header ?? null };
+      const abandoned: AbandonReport = { lost, revision, running: runningNodes, backup: backup?.header ?? null };
       return { ...plan, abandoned };
     } finally {
       await spool.close();
@@ -111,7 +123,7 @@ export class Abandoning {
    * something that the earlier command did not do, because such a flag can no longer take effect.
    */
   async checkRepeat(state: ShardMapState): Promise<void> {
-    const { name, from } = this.#request;
+    const { from } = this.#request;
     await this.#loadIntent(state);
     // Neither an ordinary leave nor release 0.3.0 writes a record, so nothing says that a flag was missed.
     if (this.#intent === undefined) return;
@@ -124,8 +136,9 @@ export class Abandoning {
     };
     const spool = this.#makeSpool();
     try {
-      const saved = from === undefined ? undefined : await this.#readBackup(from, state, spool).catch(ignoreIfUnneeded);
-      checkApplied(name, this.#intent, this.#flagsOf(saved));
+      const backup =
+        from === undefined ? undefined : await this.#readBackup(from, state, spool).catch(ignoreIfUnneeded);
+      this.#checkFlagsCameInTime(backup);
     } finally {
       await spool.close();
     }
@@ -143,8 +156,11 @@ export class Abandoning {
     return lastConfig;
   }
 
-  #flagsOf(saved: SavedCopies | undefined): RefillFlags {
-    return { backupAtMs: saved?.header.createdAtMs, above: this.#request.above };
+  /** Throws if `--from` or `--above` came too late for a shard that an earlier command gave away. */
+  #checkFlagsCameInTime(backup: SavedCopies | undefined): void {
+    const { name, above } = this.#request;
+    const flags: RefillFlags = { backupAtMs: backup?.header.createdAtMs, above };
+    checkApplied(name, this.#intent, flags);
   }
 
   /** The operator's bound on the lost group's revisions. A repeated command inherits it from the intent record. */
@@ -153,11 +169,8 @@ export class Abandoning {
   }
 
   /** Returns the intent record for this plan. It carries over what an earlier command has recorded in `#intent`. */
-  #nextIntent(lastConfig: number, { fates }: AbandonPlan, floor: number, saved: SavedCopies | undefined): Intent {
-    // The record names this command's backup, or else an earlier command's, unless `--without-backup` drops that.
-    const inherited = this.#request.withoutBackup ? undefined : this.#intent;
-    const backupAtMs = saved?.header.createdAtMs ?? inherited?.backupAtMs;
-    const savedShards = [...(saved?.contents.keys() ?? inherited?.savedShards ?? [])];
+  #nextIntent(lastConfig: number, { fates }: AbandonPlan, floor: number, backup: SavedCopies | undefined): Intent {
+    const { backupAtMs, savedShards } = this.#backupToRecord(backup);
 
     // Keep the entries of the shards that are already given away, and rewrite those of the shards in this plan.
     const refills = { ...this.#intent?.refills };
@@ -169,6 +182,16 @@ export class Abandoning {
       }
     }
     return { lastConfig, backupAtMs, savedShards, above: this.#above, refills };
+  }
+
+  /** Describes this command's backup, or else an earlier command's, unless `--without-backup` drops that. */
+  #backupToRecord(backup: SavedCopies | undefined): Pick<Intent, "backupAtMs" | "savedShards"> {
+    if (backup !== undefined) {
+      return { backupAtMs: backup.header.createdAtMs, savedShards: [...backup.contents.keys()] };
+    }
+
+    const earlier = this.#request.withoutBackup ? undefined : this.#intent;
+    return { backupAtMs: earlier?.backupAtMs, savedShards: [...(earlier?.savedShards ?? [])] };
   }
 
   /** Creates the temporary storage for the shards that are read from the backup. */
@@ -188,18 +211,14 @@ export class Abandoning {
   }
 
   /** Plans, fences and reassigns the group's shards. It starts over whenever the map has changed meanwhile. */
-  async #giveAway(group: ShardGroup, saved: SavedCopies | undefined): Promise<ShardPlan & { revision: number }> {
-    const { name, dryRun, withoutBackup, onProgress } = this.#request;
+  async #giveAway(group: ShardGroup, backup: SavedCopies | undefined): Promise<ShardPlan & { revision: number }> {
+    const { name, dryRun } = this.#request;
     const controller = this.#access.routes.controller();
     const abandoner = this.#access.routes.abandoner(this.#call);
     const intents = this.#access.routes.abandonIntents();
-    const lostShard = ({ placement: { shard }, to }: Fate & { readonly to: string }): LostShard => {
-      const { keys = null, bytes = null } = saved?.contents.get(shard) ?? {};
-      return { shard, to, keys, bytes };
-    };
 
-    // The result has the newest configuration, but the moves of the first plan. Later plans lack the finished moves.
-    let result: ShardPlan | undefined;
+    // The result reports the moves of the first plan, because later plans lack those that have finished.
+    let firstMoves: readonly PlannedMove[] | undefined;
     let samples: GroupSample[] | undefined;
     try {
       for (;;) {
@@ -208,48 +227,73 @@ export class Abandoning {
         const lastConfig = await this.#loadIntent(state);
         // The reports must be newer than the placements that they are compared with.
         samples = await this.#sampleOthers(state, samples);
-        // Index the reports by group name. A group that did not reply has no entry.
-        const reports: Reports = new Map(samples.flatMap(({ group: g, report }) => (report ? [[g.name, report]] : [])));
-        const plan = planAbandon(state, name, reports, saved?.contents ?? new Map());
-        if (saved === undefined && !withoutBackup) checkNeedsNoBackup(name, this.#intent, plan.fates);
-        const floor = this.#floorOf(state, reports, saved);
+        const { plan, floor } = this.#makePlan(state, reportsByName(samples), backup);
 
         // Store the intent before any other change. The write fails if the configuration has changed: then plan again.
-        this.#intent = this.#nextIntent(lastConfig, plan, floor, saved);
+        this.#intent = this.#nextIntent(lastConfig, plan, floor, backup);
         const isPlanStale = !dryRun && !(await intents.write(name, this.#intent, state, this.#call));
         if (isPlanStale) continue;
+        firstMoves ??= movesWithData(state, plan, samples);
 
-        const refills = plan.fates.filter((fate) => fate.kind === "refill");
-        result = { config: plan.config, moves: result?.moves ?? movesWithData(state, plan, samples) };
         if (dryRun) {
-          for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
+          for (const fate of plan.fates) this.#noteIfLost(fate, backup);
         } else if (plan.config !== state.config) {
           // The abandoner needs the plan's configuration to be in the map. Store it, and plan again on the new map.
           await controller.propose(plan.config, this.#call);
           continue;
         } else {
-          // Fence the group, and install its shards elsewhere. The callbacks report the progress.
-          let done = 0;
-          const total = plan.fates.filter((fate) => "to" in fate).length;
-          const onFenced = (): void => {
-            this.isFenced = true;
-            onProgress?.({ done, total, moving: [], problems: [] });
-          };
-          const onPlaced = (fate: Fate): void => {
-            if (fate.kind === "refill") this.#lost.set(fate.placement.shard, lostShard(fate));
-            onProgress?.({ done: ++done, total, moving: [], problems: [] });
-          };
-          const isDone = await abandoner.run({ state, group, plan, floor, saved: saved?.read, onFenced, onPlaced });
+          // Fence the group, and install its shards elsewhere.
+          const hooks = this.#progressHooks(plan, backup);
+          const isDone = await abandoner.run({ state, group, plan, floor, saved: backup?.read, ...hooks });
           // If the map has changed under the abandoner, the remaining shards need a new plan.
           if (!isDone) continue;
         }
 
         checkDecided(name, plan, dryRun);
-        return { ...result, revision: floor };
+        return { config: plan.config, moves: firstMoves, revision: floor };
       }
     } finally {
       await abandoner.close();
     }
+  }
+
+  /** Decides the fate of each shard, and chooses the floor. It throws if a repeated command lacks its backup. */
+  #makePlan(
+    state: ShardMapState,
+    reports: Reports,
+    backup: SavedCopies | undefined,
+  ): { plan: AbandonPlan; floor: number } {
+    const { name, withoutBackup } = this.#request;
+    const plan = planAbandon(state, name, reports, backup?.contents ?? new Map());
+    if (backup === undefined && !withoutBackup) checkNeedsNoBackup(name, this.#intent, plan.fates);
+    return { plan, floor: this.#floorOf(state, reports, backup) };
+  }
+
+  /** Returns the hooks that record the abandoner's steps, and pass them on to `onProgress`. */
+  #progressHooks({ fates }: AbandonPlan, backup: SavedCopies | undefined): ProgressHooks {
+    const { onProgress } = this.#request;
+    // The abandoner installs only these two kinds of shard in a new group.
+    const total = fates.filter(({ kind }) => kind === "refill" || kind === "divert").length;
+    let done = 0;
+    return {
+      onFenced: () => {
+        this.isFenced = true;
+        onProgress?.({ done, total, moving: [], problems: [] });
+      },
+      onPlaced: (fate) => {
+        this.#noteIfLost(fate, backup);
+        done++;
+        onProgress?.({ done, total, moving: [], problems: [] });
+      },
+    };
+  }
+
+  /** Adds a shard to `#lost` if only the lost group had it. Its size is that in the backup, if there is one. */
+  #noteIfLost(fate: Fate, backup: SavedCopies | undefined): void {
+    if (fate.kind !== "refill") return;
+    const { shard } = fate.placement;
+    const { keys = null, bytes = null } = backup?.contents.get(shard) ?? {};
+    this.#lost.set(shard, { shard, to: fate.to, keys, bytes });
   }
 
   /** Asks the other groups for reports on their shards. A group that was silent in `earlier` is not asked again. */
@@ -258,12 +302,10 @@ export class Abandoning {
     const skipped = [this.#request.name, ...silent.map(({ group }) => group.name)];
     const groups = [...groupsOf(state).values()].filter(({ name }) => !skipped.includes(name));
 
-    // `reports` asks every group of the map that it is given, so give it a copy that has only the groups to ask.
-    const asked = { ...state, config: { ...state.config, groups }, placements: [] };
     const limits = { ...this.#call, timeoutMs: REPORT_MS };
     // This clock stands still while the process is paused, so that a pause here does not make a group seem silent.
     const controller = this.#access.routes.controller(pausesOf(this.#access.clock).runningClock);
-    return [...silent, ...(await controller.reports(asked, limits))];
+    return [...silent, ...(await sampleGroups(controller, state, groups, limits))];
   }
 
   /**
@@ -271,18 +313,16 @@ export class Abandoning {
    * derived from the time of day, as in a restore. It exceeds every known revision and epoch, so that the fencing
    * tokens of locks, which are revisions, never go back.
    */
-  #floorOf(state: ShardMapState, reports: Reports, saved: SavedCopies | undefined): number {
+  #floorOf(state: ShardMapState, reports: Reports, backup: SavedCopies | undefined): number {
     const above = this.#above;
     const { runtime } = this.#access;
     const copies = [...reports.values()].flatMap(({ shards }) => shards);
     const numbers = [
-      ...[state.revision, state.store.floor, saved?.highestNumber ?? 0],
+      ...[state.revision, state.store.floor, backup?.highestNumber ?? 0],
       ...[...state.placements, ...(state.abandoned ?? [])].map(({ epoch }) => epoch),
       ...copies.map(({ epoch, revision }) => Math.max(epoch, revision)),
     ];
-    // Add 2 for epochs that may be in use without being recorded. A cancelled move takes up to two epochs above the
-    // recorded ones, and an earlier run of this command takes one.
-    const highestKnown = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + 2;
+    const highestKnown = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + UNRECORDED_EPOCHS;
 
     const nowMs = timeOfDay(runtime);
     const clockRevision = revisionOfClock(nowMs, highestKnown);
@@ -297,6 +337,13 @@ export class Abandoning {
   }
 }
 
+/** Indexes the reports by the name of their group. A group that did not reply has no entry. */
+function reportsByName(samples: readonly GroupSample[]): Reports {
+  const reports = new Map<string, GroupReport>();
+  for (const { group, report } of samples) if (report) reports.set(group.name, report);
+  return reports;
+}
+
 /**
  * Returns the moves of the shards that lose nothing. If a shard has already arrived at another group, its size comes
  * from that group's report.
@@ -308,16 +355,21 @@ function movesWithData(
 ): PlannedMove[] {
   return planOf(state, config, samples).moves.flatMap((move) => {
     const fate = fates.find(({ placement }) => placement.shard === move.shard);
-    // "refill" means that the shard's data is lost, so its move is left out. "complete" means that the shard was moving
-    // away from the lost group, and its target has all of it. Any other move is reported as planned.
-    if (fate?.kind !== "complete") return fate?.kind === "refill" ? [] : move;
+    // A refilled shard has lost its data.
+    if (fate?.kind === "refill") return [];
+    if (fate?.kind !== "complete") return move;
 
+    // The shard was moving away from the lost group, and its target has all of it.
     const { report } = samples.find(({ group }) => group.name === fate.placement.to?.name) ?? {};
     const { keys = null, bytes = null } = report?.shards.find(({ shard }) => shard === move.shard) ?? {};
     return { ...move, keys, bytes };
   });
 }
 
+/**
+ * Throws if the plan has left a shard "undecided", because a silent group may have its only copy. The command checks
+ * this last, so that such a shard does not hold up the others.
+ */
 function checkDecided(name: string, { fates }: AbandonPlan, dryRun: boolean): void {
   const fate = fates.find((each) => each.kind === "undecided");
   if (fate === undefined) return;

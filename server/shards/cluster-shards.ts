@@ -31,6 +31,7 @@ import { Abandoning, withRepeatAdvice } from "./abandon.js";
 import type { BasicAccess } from "./access.js";
 import { hasGroup, lastConfigWith } from "./last-config.js";
 import { MAP_IS_LOST } from "./lost-group.js";
+import { sampleGroups } from "./reports.js";
 import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
 import type { Admission } from "../protocol/shards.js";
@@ -65,8 +66,8 @@ export interface ShardLeaveOptions extends ShardChangeOptions {
   /** With `abandon`: a backup of the store or of the lost group, as a file name or as bytes. */
   readonly from?: BackupBytes | string | undefined;
   /**
-   * With `abandon`: finishes a call that had `from` without that backup, so the remaining shards begin empty. Default:
-   * false.
+   * With `abandon`: repeats an interrupted call that had `from`, but does without the backup. The remaining shards
+   * begin empty. Default: false.
    */
   readonly withoutBackup?: boolean | undefined;
   /**
@@ -87,6 +88,22 @@ export interface KeyPlace {
   readonly epoch: number;
   readonly to: ShardGroup | null;
 }
+
+/** "check" changes nothing. "enroll" also makes the group a part of the store, and copies the users to its cluster. */
+type AdmitMode = "check" | "enroll";
+
+/** The state of one call of `join`. The call makes a new attempt whenever another change wins the compare-and-swap. */
+interface Join {
+  readonly given: ShardGroup;
+  readonly mode: AdmitMode;
+  /** Whether the map had a group of this name at the first attempt. */
+  wasListedAtFirst?: boolean;
+  /** The group with the addresses that the map should store, once it has been admitted. */
+  admitted?: ShardGroup;
+}
+
+const checkSampleMs = number(0, 3_600_000);
+const checkAbove = integer(0, MAX_FLOOR);
 
 const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
 const POLL_MS = 50;
@@ -145,45 +162,40 @@ export class ClusterShards<Client = unknown> {
       ...(clusterId !== undefined && { clusterId }),
     });
 
-    // `next` runs again whenever another change wins the compare-and-swap. These two variables outlast those attempts.
-    /** Whether the map had a group of this name at the first attempt. */
-    let wasListedAtFirst: boolean | undefined;
-    /** The group as `#admit` has returned it. Later attempts reuse it. */
-    let admitted: ShardGroup | undefined;
-    const next = async (state: ShardMapState, call: CallOptions): Promise<ShardConfig> => {
-      const { config } = state;
-      const listed = config.groups.find((each) => each.name === name);
-      wasListedAtFirst ??= listed !== undefined;
-      // If the name has appeared since the first attempt, a concurrent join has taken it. That is harmless only if it
-      // was a join of the same group, which shows in a common address.
-      const hasJustJoined = listed !== undefined && !wasListedAtFirst;
-      if (hasJustJoined && !listed.servers.some((each) => admitted?.servers.includes(each))) {
-        throw new GroupInUseError(`another group has just joined as "${name}", at ${listed.servers.join(",")}`);
-      }
+    const join: Join = { given, mode: others.dryRun === true ? "check" : "enroll" };
+    const next = (state: ShardMapState, call: CallOptions): Promise<ShardConfig> =>
+      this.#attemptJoin(join, state, call);
+    // An operator who changed a user after the first copy did not see the group yet, and so did not send it the change.
+    const copyUsersAgain = (call: CallOptions): Promise<unknown> => this.#admit(given, "enroll", call);
+    return this.#change("shards.join", others, next, copyUsersAgain);
+  }
 
-      // The map may list one of the joining group's addresses for another group. Only a dry run of the join check can
-      // show that the other group no longer has that address. If the dry run fails, the map keeps the address, and
-      // `configWith` reports the shared address.
-      const trialAdmission = sharesAddress(config, given)
-        ? await this.#admit(given, /* dryRun */ true, call).catch(() => null)
-        : null;
-      const configWith = (joining: ShardGroup): ShardConfig => {
-        const freed = withoutTakenOver(state, joining, trialAdmission);
-        if (listed === undefined) return joinGroups(freed, [joining]);
-        if (comparisonKey(listed) === comparisonKey(joining)) return config;
-        const groups = freed.groups.map((each) => (each === listed ? joining : each));
-        return { ...config, number: config.number + 1, groups };
-      };
+  /** Admits a joining group, unless an earlier attempt has, and returns the configuration that has the group. */
+  async #attemptJoin(join: Join, state: ShardMapState, call: CallOptions): Promise<ShardConfig> {
+    const { given } = join;
+    const listed = state.config.groups.find(({ name }) => name === given.name);
+    join.wasListedAtFirst ??= listed !== undefined;
 
-      // This call only validates: an invalid configuration must throw before the group is enrolled.
-      configWith(given);
-      // Admit the group, unless an earlier attempt has, and build the configuration from the admitted group.
-      return configWith((admitted ??= (await this.#admit(given, others.dryRun === true, call)).group));
-    };
+    // If the name has appeared since the first attempt, a concurrent join has taken it. That is harmless only if it was
+    // a join of the same group, which shows in a common address.
+    const hasJustJoined = listed !== undefined && !join.wasListedAtFirst;
+    if (hasJustJoined && !listed.servers.some((each) => join.admitted?.servers.includes(each))) {
+      throw new GroupInUseError(`another group has just joined as "${given.name}", at ${listed.servers.join(",")}`);
+    }
 
-    // Copy the users again once the group is in the map. An operator who changed a user after the first copy did not
-    // see the group yet, and so did not send it the change.
-    return this.#change("shards.join", others, next, (call) => this.#admit(given, /* dryRun */ false, call));
+    // The map may still list one of the given addresses for another group. A successful check shows which cluster is at
+    // that address now. Without one, the other group keeps the address, and `configWith` throws.
+    const checked = sharesAddress(state.config, given)
+      ? await this.#admit(given, "check", call).catch(() => null)
+      : null;
+
+    // This call only validates: an invalid configuration must throw before the group is enrolled.
+    configWith(state, given, checked);
+    if (join.admitted === undefined) {
+      const admission = await this.#admit(given, join.mode, call);
+      join.admitted = admission.group;
+    }
+    return configWith(state, join.admitted, checked);
   }
 
   /**
@@ -196,11 +208,8 @@ export class ClusterShards<Client = unknown> {
    * const { abandoned } = await client.shards.leave("west", { abandon: true, from: "kv.backup", dryRun: true });
    */
   async leave(name: string, options: ShardLeaveOptions = {}): Promise<ShardPlan> {
-    // `from` may be a file's read stream. If the file cannot be opened, the stream emits "error", and without a
-    // listener that event would crash the process before anything reads the stream. So add a listener that does
-    // nothing.
-    (options?.from as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
-
+    // This comes before the checks, because a stream can fail even if they throw.
+    muteErrorEvents(options?.from);
     checkOptions("shards.leave", options, [...CHANGE_OPTIONS, "abandon", "from", "above", "withoutBackup"]);
     const { abandon = false, from, above, withoutBackup = false, ...others } = options;
     if (typeof abandon !== "boolean") throw mustBe("abandon", "true or false", abandon);
@@ -245,7 +254,8 @@ export class ClusterShards<Client = unknown> {
       onProgress,
       ...limits
     } = options;
-    if (above !== undefined) integer(0, MAX_FLOOR)(above, "above");
+    if (above !== undefined) checkAbove(above, "above");
+    // Only an object that `connect` has not built can lack these two.
     const { runtime, status } = this.#access;
     if (runtime === undefined || status === undefined) {
       throw new InvalidArgumentError("abandon needs the shards of a client; get one from connect()");
@@ -302,7 +312,7 @@ export class ClusterShards<Client = unknown> {
   async status(options: CallOptions & { readonly sampleMs?: number | undefined } = {}): Promise<ShardsStatus> {
     checkOptions("shards.status", options, [...CALL_OPTIONS, "sampleMs"]);
     const { sampleMs = DEFAULT_SAMPLE_MS, ...limits } = options;
-    number(0, 3_600_000)(sampleMs, "sampleMs");
+    checkSampleMs(sampleMs, "sampleMs");
     const { clock } = this.#access;
     return within(clock, "shards.status", limits, async (call) => {
       const state = await this.#readMap(call);
@@ -311,13 +321,12 @@ export class ClusterShards<Client = unknown> {
       const first = await controller.reports(state, call);
       if (sampleMs === 0) return statusOf(state, first, null, 0);
 
-      // The rates need a second round of reports. `reports` asks every group of the map that it is given, so give it a
-      // map with only the groups that replied in the first round.
+      // The rates need a second round of reports, from the groups that replied in the first.
       await this.#sleep(startedAtMs + sampleMs - clock.now(), call);
       const elapsedMs = clock.now() - startedAtMs;
       const groups = first.flatMap(({ group, report }) => (report === null ? [] : group));
-      const mapOfReplying = { ...state, config: { ...state.config, groups }, placements: [] };
-      return statusOf(state, first, await controller.reports(mapOfReplying, call), elapsedMs);
+      const second = await sampleGroups(controller, state, groups, call);
+      return statusOf(state, first, second, elapsedMs);
     });
   }
 
@@ -404,13 +413,18 @@ export class ClusterShards<Client = unknown> {
     await poll(this.#access.clock, { intervalMs: POLL_MS, ...(call.signal && { signal: call.signal }) }, async () => {
       const state = await this.#readMap(call);
       const progress = progressOf(state, plan);
-      // The left side is read before the assignment, so this compares the previous progress with the new one.
-      const hasChanged = reportedJson !== (reportedJson = JSON.stringify(progress));
-      if (hasChanged) onProgress?.(progress);
+      const json = JSON.stringify(progress);
+      if (json !== reportedJson) {
+        reportedJson = json;
+        onProgress?.(progress);
+      }
 
-      // A placement says where one shard is. `current` is the newest configuration that all shards have reached.
-      const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
-      return state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number);
+      // `current` is the newest configuration that all shards have reached. If a later change has been stored, the
+      // remaining moves are those of that change, and this call does not wait for them.
+      const hasReachedPlan = state.current >= plan.config.number;
+      const hasNoMoves = state.placements.every((placement) => targetOf(state, placement) === null);
+      const isSuperseded = state.config.number > plan.config.number;
+      return hasReachedPlan && (hasNoMoves || isSuperseded);
     });
   }
 
@@ -426,24 +440,27 @@ export class ClusterShards<Client = unknown> {
       const state = await this.#readMap(call);
       const config = await next(state, call);
 
-      // The plan needs the sizes of the shards that move. `reports` asks every group of the map that it is given, so
-      // give it a map with only the sources of the moves. A dead group then delays no change that does not involve it.
+      // The plan needs the sizes of the shards that move. Ask only the sources of the moves, so that a dead group
+      // delays no change that does not involve it.
       const sources = new Set(planOf(state, config, []).moves.map(({ from }) => from));
       const groups = [...groupsOf(state).values()].filter((group) => sources.has(group.name));
-      const samples = await controller.reports({ ...state, config: { ...config, groups }, placements: [] }, call);
+      const samples = await sampleGroups(controller, state, groups, call);
       const plan = planOf(state, config, samples);
 
       if (dryRun || config === state.config) return plan;
-      if (!(await controller.propose(config, call))) continue;
+      const isStored = await controller.propose(config, call);
+      if (!isStored) continue;
       await afterStoring?.(call);
       return plan;
     }
   }
 
-  /** Has a node of the map's cluster check a joining group and, unless `dryRun`, enroll it and copy the users to it. */
-  async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<Admission> {
+  /** Has a node of the map's cluster check or enroll a joining group (../shard-duties/admission.ts). */
+  async #admit(given: ShardGroup, mode: AdmitMode, call: CallOptions): Promise<Admission> {
+    const dryRun = mode === "check";
     const { admit, clock, group: mapGroup } = this.#access;
-    for (let lostRequests = 0; ;) {
+    let lostRequests = 0;
+    for (;;) {
       try {
         const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
         const admission = await withDeadline(clock, "shards.join", call, reply);
@@ -453,7 +470,9 @@ export class ClusterShards<Client = unknown> {
         // If the node that ran the checks has died or closed, another one repeats them. A failed check is a
         // RequestRefusedError, and is not retried.
         const isClosing = error instanceof KvraftError && NODE_CLOSING.includes(error.code) && !call.signal?.aborted;
-        if (!(error instanceof UnavailableError || isClosing) || ++lostRequests > MAX_LOST_REQUESTS) throw error;
+        const isRequestLost = error instanceof UnavailableError || isClosing;
+        if (!isRequestLost || lostRequests >= MAX_LOST_REQUESTS) throw error;
+        lostRequests++;
         await this.#sleep(RETRY_MS, call);
       }
     }
@@ -473,6 +492,30 @@ function checkChangeOptions({ dryRun = false, wait = true, onProgress }: ShardCh
   if (onProgress !== undefined && typeof onProgress !== "function") {
     throw mustBe("onProgress", "a function", onProgress);
   }
+}
+
+/**
+ * Keeps a stream's "error" event from crashing the process. A file's read stream emits it if the file cannot be opened,
+ * which may be before anything reads the stream. Any other value is left alone.
+ */
+function muteErrorEvents(value: unknown): void {
+  const emitter = value as Partial<NodeJS.EventEmitter> | undefined;
+  emitter?.on?.("error", () => {});
+}
+
+/**
+ * Returns the configuration that adds the group `joining`, or updates its addresses. That is the map's own
+ * configuration if nothing changes. `checked` is the result of checking the group, if it shares an address.
+ */
+function configWith(state: ShardMapState, joining: ShardGroup, checked: Admission | null): ShardConfig {
+  const { config } = state;
+  const listed = config.groups.find(({ name }) => name === joining.name);
+  const freed = withoutTakenOver(state, joining, checked);
+  if (listed === undefined) return joinGroups(freed, [joining]);
+  if (comparisonKey(listed) === comparisonKey(joining)) return config;
+
+  const groups = freed.groups.map((each) => (each === listed ? joining : each));
+  return { ...config, number: config.number + 1, groups };
 }
 
 /** Returns a text that is equal for groups that differ only in the order of their addresses. */

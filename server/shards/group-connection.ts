@@ -21,7 +21,8 @@ import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
  */
 const REFUSAL_GRACE_MS = 1000;
 
-const STRANGER_ADVICE = "check the group's addresses and its data directories";
+/** The remedy if another cluster answers at a group's address. */
+const WRONG_CLUSTER_ADVICE = "check the group's addresses and its data directories";
 
 interface ConnectionOwner {
   /** Whether calls without a reply should fail instead of being retried. */
@@ -64,25 +65,28 @@ export class GroupConnection {
    * caller has made no mistake.
    */
   ends(hasJoined = false): GroupEnds {
+    // If the group's identity is given, the router's usual remedy of restarting the client would not help.
     const advice =
-      this.group.clusterIdentity === undefined ? undefined : `${STRANGER_ADVICE}; ${ifLost(this.group.name)}`;
+      this.group.clusterIdentity === undefined ? undefined : `${WRONG_CLUSTER_ADVICE}; ${ifLost(this.group.name)}`;
     const router = new Router(this.discovery, this.#options.runtime.clock, advice);
     const servers = router.servers(this.group.group ?? DEFAULT_GROUP, () => this.#fatalError(hasJoined));
 
-    const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);
-    const onDisconnected = (listener: () => void): void => {
-      let wasConnected = false;
-      this.discovery.onChange(() => {
-        const isConnected = this.discovery.links.some(({ isUsable }) => isUsable);
-        if (wasConnected && !isConnected && this.#closing === undefined) listener();
-        wasConnected = isConnected;
-      });
-    };
-
+    // `GroupEnds` is an array of endpoints with three more methods. The first two subscribe to this connection's
+    // events.
     return Object.assign(servers, {
-      [Internal.onRestored]: onRestored,
-      [Internal.onDisconnected]: onDisconnected,
+      [Internal.onRestored]: (listener: () => void): void => void this.#restoreListeners.push(listener),
+      [Internal.onDisconnected]: (listener: () => void): void => this.#subscribeToDisconnects(listener),
       close: () => this.close(),
+    });
+  }
+
+  /** Calls `listener` whenever the last usable link to the group is lost, except by `close`. */
+  #subscribeToDisconnects(listener: () => void): void {
+    let wasConnected = false;
+    this.discovery.onChange(() => {
+      const isConnected = this.discovery.links.some(({ isUsable }) => isUsable);
+      if (wasConnected && !isConnected && this.#closing === undefined) listener();
+      wasConnected = isConnected;
     });
   }
 
@@ -111,13 +115,14 @@ export class GroupConnection {
     if (membership === null) return false;
 
     const members = membership.members.map(addressText);
+    // The map cannot track the members if it has other addresses for them, such as that of a load balancer.
+    const tracksMembers = stored !== null && this.usesAdvertised;
     const ack: MapAck = {
       store: store.id,
       group: this.group.group ?? DEFAULT_GROUP,
       revision,
       generation: membership.generation,
-      // Null says that the map does not track the members, which is also so if it has, say, a load balancer's address.
-      servers: stored !== null && this.usesAdvertised ? stored.filter((address) => members.includes(address)) : null,
+      servers: tracksMembers ? stored.filter((address) => members.includes(address)) : null,
     };
     const reply = await this.#call<{ isLogged: boolean }>(`${ANNOUNCEMENTS_SERVICE}.Receipt`, ack, timeoutMs);
     return reply?.isLogged === true;
@@ -149,8 +154,10 @@ export class GroupConnection {
    * Only addresses that have answered are checked.
    */
   get usesAdvertised(): boolean {
-    const met = this.discovery.seeds.filter(({ end }) => end.state().node !== null);
-    return met.length > 0 && met.every(({ address, end }) => end.state().node?.advertised === addressText(address));
+    // `node` is what the node at an address has said about itself in its handshake.
+    const answered = this.discovery.seeds.filter(({ end }) => end.state().node !== null);
+    if (answered.length === 0) return false;
+    return answered.every(({ address, end }) => end.state().node?.advertised === addressText(address));
   }
 
   /**
@@ -185,14 +192,17 @@ export class GroupConnection {
 
     // A node of another cluster refuses with the reason "cluster". If the group's cluster is known, from the map or
     // because this connection has reached it, such a node only counts as dead: the map may soon get the new addresses.
-    const anyRefusal = this.discovery.refusal();
+    const refusal = this.discovery.refusal();
     const isClusterKnown = hasJoined || this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
-    const refusal = isClusterKnown && anyRefusal?.reason === "cluster" ? null : anyRefusal;
+    if (refusal === null || (isClusterKnown && refusal.reason === "cluster")) {
+      this.#refusedSinceMs = undefined;
+      return null;
+    }
 
     // A refusal is fatal only once it has lasted for the grace period.
     const nowMs = this.#options.runtime.clock.now();
-    this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
-    if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;
+    this.#refusedSinceMs ??= nowMs;
+    if (nowMs - this.#refusedSinceMs < REFUSAL_GRACE_MS) return null;
     return refusalBy(this.group, refusal);
   }
 }

@@ -10,6 +10,7 @@ import { groupViews } from "../monitoring/group-views.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import type { GroupProbe, ShardsAccess } from "./access.js";
+import { sampleGroups } from "./reports.js";
 
 /** A group gets this long to reply, which is enough for an election. */
 const REPLY_MS = 4000;
@@ -17,6 +18,7 @@ const ADMIT_MS = 20_000;
 /** The error codes from the map's node that do not show whether it can reach the group. */
 const INCONCLUSIVE = ["BUSY", "ABORTED", "CLOSED", "STOPPED", "TIMEOUT"];
 
+/** The advice of cluster-shards.ts if the lost group may be the one that holds the shard map. */
 export const MAP_IS_LOST =
   "the group with the shard map cannot be abandoned; if it is lost, restore the whole store from a backup, or from one " +
   'stopped node of each cluster with "kvraft backup FILE --from-dir DIR --shard-dirs DIRS"';
@@ -35,32 +37,35 @@ export async function checkLost(
 
   // Probe in three ways at once: ask the group's leader for a report, ask each node for its status, and have a node of
   // the map's cluster try the group. `runningClock` keeps a pause of this process from counting as the group's silence.
-  // `reports` asks every group of the map that it is given, so give it a map with only this group.
-  const alone = { ...state, config: { ...state.config, groups: [group] }, placements: [] };
-  const asking = Promise.all([
-    access.routes.controller(pausesOf(access.clock).runningClock).reports(alone, { ...call, timeoutMs: REPLY_MS }),
+  const controller = access.routes.controller(pausesOf(access.clock).runningClock);
+  const probes = Promise.all([
+    sampleGroups(controller, state, [group], { ...call, timeoutMs: REPLY_MS }),
     statusesOf(access.connectTo(group)),
     isReachedByMap(access, group),
   ]);
-  const [[sample], statuses, isReached] = await withDeadline(access.runtime.clock, "shards.leave", call, asking);
-  const report = sample?.report ?? null;
-  const ownedShards = state.placements.filter(({ owner }) => owner?.name === name);
-  const runningNodes = statuses.filter((status) => isNodeOf(status, state, group));
+  const [samples, statuses, isReached] = await withDeadline(access.runtime.clock, "shards.leave", call, probes);
+  const report = samples[0]?.report ?? null;
 
   const refuse = (what: string, advice: string): never => {
     throw new GroupInUseError(`group ${name} at ${servers.join(",")} is not lost: ${what}; ${advice}`);
   };
-  const leave = `"kvraft shards leave ${name}" without --abandon moves its shards with their data`;
-  if (report?.mapOf === state.store.id) refuse("it replies, and holds the shard map", leave);
-  if (report !== null && isReportOf(report, state, group)) refuse("it replies", leave);
-  // The map's node recognizes the group by its shards, so its success proves nothing about a group that owns none.
-  if (report === null && isReached && ownedShards.length > 0) refuse("the nodes of the shard map reach it", leave);
-  if (report === null && isMajority(runningNodes, group)) {
-    refuse("a majority of its nodes is running", "repair it, or switch all its machines off and repeat the command");
+  const leaveAdvice = `"kvraft shards leave ${name}" without --abandon moves its shards with their data`;
+  if (report !== null) {
+    if (report.mapOf === state.store.id) refuse("it replies, and holds the shard map", leaveAdvice);
+    if (isReportOf(report, state, group)) refuse("it replies", leaveAdvice);
+    // The report came from another or a wiped cluster at the group's addresses.
+    return [];
   }
 
-  // If there is a report at this point, it came from another or a wiped cluster at the group's addresses.
-  return report === null ? runningNodes.map(({ advertised }) => advertised) : [];
+  // The map's node recognizes the group by its shards, so its success proves nothing about a group that owns none.
+  const ownsShards = state.placements.some(({ owner }) => owner?.name === name);
+  if (isReached && ownsShards) refuse("the nodes of the shard map reach it", leaveAdvice);
+
+  const runningNodes = statuses.filter((status) => isNodeOf(status, state, group));
+  if (isMajority(runningNodes, group)) {
+    refuse("a majority of its nodes is running", "repair it, or switch all its machines off and repeat the command");
+  }
+  return runningNodes.map(({ advertised }) => advertised);
 }
 
 async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
@@ -78,7 +83,11 @@ async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
  */
 function isReportOf({ member, shards }: GroupReport, { store, placements }: ShardMapState, group: ShardGroup): boolean {
   if (group.clusterIdentity !== undefined) return true;
-  if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return false;
+
+  // `member` is a tuple that says in which store the cluster is enrolled, and under which name.
+  const isEnrolledAsGroup = member?.[ShardMemberAt.store] === store.id && member[ShardMemberAt.name] === group.name;
+  if (!isEnrolledAsGroup) return false;
+
   const owned = placements.filter(({ owner }) => owner?.name === group.name);
   const isThere = ({ shard, epoch }: (typeof owned)[number]): boolean =>
     shards.some((each) => each.shard === shard && each.epoch >= epoch);
@@ -91,11 +100,13 @@ function isNodeOf({ clusterIdentity, groups }: NodeStatus, { store }: ShardMapSt
   return sharding?.store === store.id && sharding.name === group.name;
 }
 
+/** Whether these nodes are a majority of the group's voters, as their own statuses list them. */
 function isMajority(statuses: readonly NodeStatus[], { group = DEFAULT_GROUP }: ShardGroup): boolean {
   const samples = statuses.map((status) => ({ id: status.id, address: status.address, status, error: null }));
   const view = groupViews(samples).find(({ name }) => name === group);
   const voters = view?.members.filter(({ isVoter }) => isVoter) ?? [];
-  return 2 * voters.filter(({ id }) => statuses.some((status) => status.id === id)).length > voters.length;
+  const runningVoters = voters.filter(({ id }) => statuses.some((status) => status.id === id));
+  return 2 * runningVoters.length > voters.length;
 }
 
 /**
@@ -111,6 +122,8 @@ async function isReachedByMap({ admit, group: mapGroup }: ShardsAccess<unknown>,
     if (error.code === "NOT_PERMITTED") {
       throw new KvraftError(error.code, `only operators may abandon a group: ${error.message}`);
     }
+    // An UnavailableError means that the map's node has not answered this client. If that node cannot reach the group,
+    // its reply arrives as a RequestRefusedError.
     if (error instanceof UnavailableError || INCONCLUSIVE.includes(error.code)) throw error;
     return false;
   }

@@ -4,9 +4,9 @@
 // `owner` is the group that the map assigns it to.
 
 import { countedBy, ifLost, isHalfAbandoned, targetOf } from "../../shards/internal.js";
-import type { GroupSample, ShardMapState, ShardReport } from "../../shards/internal.js";
+import type { GroupSample, Placement, ShardMapState, ShardReport } from "../../shards/internal.js";
 
-/** Sizes and rates. Each is null if the group has not replied, and the rates are also null without a sample. */
+/** Sizes and rates. Each is null if the group has not replied, and the rates are also null if `sampleMs` is 0. */
 export interface ShardFigures {
   readonly keys: number | null;
   readonly bytes: number | null;
@@ -54,7 +54,6 @@ export interface ShardsStatus {
 
 const HOT_FACTOR = 4;
 const MIN_HOT_RATE = 10;
-const FIGURES = ["keys", "bytes", "writesPerSecond", "readsPerSecond"] as const;
 
 /** `later` has the reports that were requested `elapsedMs` after `first`, or is null if no rates are wanted. */
 export function statusOf(
@@ -63,34 +62,18 @@ export function statusOf(
   later: readonly GroupSample[] | null,
   elapsedMs: number,
 ): ShardsStatus {
-  const figures = state.placements.map(({ shard, owner, epoch }): ShardFigures => {
-    /** Returns what the shard's owner has reported about it in one round. */
-    const reportIn = (samples: readonly GroupSample[] | null): ShardReport | undefined => {
-      const { report } = samples?.find(({ group }) => group.name === owner?.name) ?? {};
-      const found = report?.shards.find(
-        (each) => each.shard === shard && each.epoch === epoch && each.state !== "gone",
-      );
-      // A report has the sizes for two storage formats. `countedBy` picks those of the group's cluster version.
-      return found && countedBy(report ?? undefined, found);
-    };
-    const before = reportIn(first);
-    const after = reportIn(later);
-
-    const rate = (field: "revision" | "reads"): number | null => {
-      // The rate is unknown if a report is missing (-1), or if the counter has fallen. Each server counts its own
-      // reads, so that happens when the leader changes.
-      const count = before && after ? after[field] - before[field] : -1;
-      return count < 0 ? null : Math.round((1000 * count) / elapsedMs);
-    };
-    const { keys = null, bytes = null } = after ?? before ?? {};
-    return { keys, bytes, writesPerSecond: rate("revision"), readsPerSecond: rate("reads") };
-  });
+  const figures = state.placements.map((placement) =>
+    figuresOf(reportOn(placement, first), reportOn(placement, later ?? []), elapsedMs),
+  );
 
   const loads = figures.map(({ writesPerSecond, readsPerSecond }) => (writesPerSecond ?? 0) + (readsPerSecond ?? 0));
   const total = sum(loads);
   const shards = state.placements.map((placement): ShardStatus => {
     const { shard, owner, epoch, to, problem } = placement;
     const load = loads[shard] as number;
+    const otherShards = loads.length - 1;
+    // This compares `load` with the mean of the other shards, but divides by nothing, because there may be none.
+    const isAboveOthers = load * otherShards > HOT_FACTOR * (total - load);
     const target = targetOf(state, placement)?.name ?? null;
     return {
       shard,
@@ -99,9 +82,9 @@ export function statusOf(
       to: to?.name ?? null,
       target,
       // A shard without a target has no move, and so no problem.
-      problem: target && problem,
+      problem: target === null ? null : problem,
       ...(figures[shard] as ShardFigures),
-      isHot: load >= MIN_HOT_RATE && load * (loads.length - 1) > HOT_FACTOR * (total - load),
+      isHot: load >= MIN_HOT_RATE && isAboveOthers,
     };
   });
 
@@ -109,22 +92,45 @@ export function statusOf(
     const owned = shards.filter(({ owner }) => owner === name);
     // A group is in trouble if it has not replied, or if its reply lacks shards that it owns.
     const error = withAdvice(state, name, report === null ? requestError : describeMissingShards(owned, report.shards));
-    const totals = FIGURES.map((field) => {
-      // A group in trouble has no totals. Otherwise the sizes are known, and the rates only after a second round.
-      const isKnown = error === null && (later !== null || field === "keys" || field === "bytes");
-      return [field, isKnown ? sum(owned.map((each) => each[field] ?? 0)) : null] as const;
-    });
+    // A group in trouble has no totals. Otherwise the sizes are known, and the rates only after a second round.
+    const hasSizes = error === null;
+    const hasRates = hasSizes && later !== null;
+    const totalOf = (field: keyof ShardFigures): number => sum(owned.map((each) => each[field] ?? 0));
     return {
       name,
       servers,
       shards: owned.map(({ shard }) => shard),
-      ...(Object.fromEntries(totals) as Record<keyof ShardFigures, number | null>),
+      keys: hasSizes ? totalOf("keys") : null,
+      bytes: hasSizes ? totalOf("bytes") : null,
+      writesPerSecond: hasRates ? totalOf("writesPerSecond") : null,
+      readsPerSecond: hasRates ? totalOf("readsPerSecond") : null,
       isLeaving: !state.config.groups.some((group) => group.name === name),
       error,
     };
   });
 
   return { number: state.config.number, current: state.current, isPaused: state.isPaused, groups, shards };
+}
+
+/** Returns what a shard's owner has reported about it in one round. */
+function reportOn({ shard, owner, epoch }: Placement, samples: readonly GroupSample[]): ShardReport | undefined {
+  const { report } = samples.find(({ group }) => group.name === owner?.name) ?? {};
+  const found = report?.shards.find((each) => each.shard === shard && each.epoch === epoch && each.state !== "gone");
+  // A shard's size in bytes depends on the storage format. `countedBy` takes that of the group's cluster version.
+  return found && countedBy(report ?? undefined, found);
+}
+
+/** Returns a shard's sizes from its newest report, and its rates from the difference between two reports. */
+function figuresOf(before: ShardReport | undefined, after: ShardReport | undefined, elapsedMs: number): ShardFigures {
+  const rateOf = (counter: "revision" | "reads"): number | null => {
+    if (before === undefined || after === undefined) return null;
+    // Each server counts its own reads, so that counter can fall when the leader changes.
+    const count = after[counter] - before[counter];
+    return count < 0 ? null : Math.round((1000 * count) / elapsedMs);
+  };
+  const { keys = null, bytes = null } = after ?? before ?? {};
+  // Each write raises the shard's revision.
+  return { keys, bytes, writesPerSecond: rateOf("revision"), readsPerSecond: rateOf("reads") };
 }
 
 /**

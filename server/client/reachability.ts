@@ -1,0 +1,112 @@
+// Decides whether a `KvClient` can reach its cluster: it waits for the first connection, says why nodes are not
+// connected, and tells the calls when to fail instead of retrying. discovery.ts owns the connections.
+
+import { pausesOf, type Clock } from "../../runtime/index.js";
+import { StoppedError, WAITING_MS, type Waiting } from "../../service/internal.js";
+import { addressText } from "../config/address-text.js";
+import { UnavailableError } from "../protocol/unavailable.js";
+import { CONNECT_MS, wasReached } from "./admin-call.js";
+import { ConnectDeadline, untilConnected, type Deadline } from "./deadline.js";
+import type { Discovery } from "./discovery.js";
+
+const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
+
+export interface ReachabilityOptions {
+  readonly clock: Clock;
+  /** The setting `connectTimeoutMs`, if the program has given it. */
+  readonly connectTimeoutMs: number | undefined;
+  readonly onWaiting: (waiting: Waiting) => void;
+}
+
+export class Reachability {
+  readonly #discovery: Discovery;
+  readonly #options: ReachabilityOptions;
+  /** Once it has passed, the cluster counts as unreachable, unless a node has been reached. */
+  readonly #connectDeadline: Deadline;
+  #wasReached = false;
+  #isClosed = false;
+
+  constructor(discovery: Discovery, options: ReachabilityOptions) {
+    this.#discovery = discovery;
+    this.#options = options;
+    this.#connectDeadline = new ConnectDeadline(options.clock, discovery.seeds, options.connectTimeoutMs);
+  }
+
+  /**
+   * Waits for a connection to at least one node, and then briefly for the list of members.
+   * @throws RefusedError, UnavailableError
+   */
+  async ready(deadline: Deadline): Promise<void> {
+    const { clock, onWaiting } = this.#options;
+    const report = (): void => onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
+    const cancelReport = pausesOf(clock).afterRunning(WAITING_MS, report);
+
+    // Wait for the first connection. Stop early if most nodes refuse this client.
+    const refused = new AbortController();
+    const attempts = this.#discovery.trustedEnds.map((end) =>
+      untilConnected(end, [deadline], refused.signal).catch((error: unknown) => {
+        if (this.#discovery.refusal() !== null) refused.abort();
+        throw error;
+      }),
+    );
+    try {
+      await Promise.any(attempts);
+    } catch {
+      throw this.#discovery.refusal() ?? this.#unreachableError();
+    } finally {
+      cancelReport();
+    }
+
+    await this.#waitForDiscovery(deadline);
+    // The addresses may lead to several clusters, among which the client cannot choose (home.ts).
+    const conflict = this.#discovery.home.refusal();
+    if (conflict !== null) throw conflict;
+  }
+
+  /** Waits for the list of members. If the program's addresses have ids, they stand in for it while no node answers. */
+  waitForMembers(deadline: Deadline): Promise<void> {
+    return this.#discovery.reported.length === 0 ? this.ready(deadline) : this.#waitForDiscovery(deadline);
+  }
+
+  /** Returns the error with which calls should fail instead of retrying, or null. */
+  readonly fatalError = (): Error | null => {
+    if (this.#isClosed) return new StoppedError("the client was closed before this call completed");
+    this.#wasReached ||= this.#discovery.trustedEnds.some(wasReached);
+
+    const refusal = this.#discovery.home.refusal() ?? this.#discovery.refusal();
+    if (refusal !== null) return refusal;
+
+    const isUnreachable = !this.#wasReached && this.#connectDeadline.leftMs() <= 0;
+    return isUnreachable ? this.#unreachableError(WAIT_ADVICE) : null;
+  };
+
+  /** Describes the connection error of each disconnected node. Returns "" if there is none. */
+  whyNot(): string {
+    const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
+      if (isRemoved) return [];
+      const trouble = end.about().trouble ?? objection;
+      const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
+      return trouble === null ? [] : [`${name}: ${trouble}`];
+    });
+    return reasons.join("; ");
+  }
+
+  /** Makes `fatalError` return StoppedError from now on. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  #waitForDiscovery(deadline: Deadline): Promise<void> {
+    return this.#discovery.until(() => this.#discovery.isSettled, Math.min(deadline.timeoutMs, CONNECT_MS));
+  }
+
+  #unreachableError(advice = ""): UnavailableError {
+    const silent = this.#discovery.seeds.filter(({ wasTried }) => !wasTried);
+    const reasons = [
+      this.whyNot(),
+      ...silent.map(({ address }) => `${addressText(address)} has not answered yet`),
+      advice,
+    ];
+    return new UnavailableError(`no node can be reached. ${reasons.filter((reason) => reason !== "").join("; ")}`);
+  }
+}
