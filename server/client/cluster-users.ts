@@ -43,8 +43,8 @@ export interface ListedUser extends Omit<UserRecord, "previous" | "nodesKey"> {
   /** Present while the user's previous secret is valid: the time at which it ends, in milliseconds since 1970. */
   readonly overlapUntilMs?: number;
   /**
-   * Present if the user's secret predates a change of the nodes' secret, whose holder can still pose as a node to this
-   * user.
+   * Present if the user's secret predates a change of the nodes' secret. A holder of the nodes' old secret can still
+   * pose as a node to this user.
    */
   readonly needsReissue?: true;
 }
@@ -52,6 +52,7 @@ export interface ListedUser extends Omit<UserRecord, "previous" | "nodesKey"> {
 interface UsersReply extends UserTable {
   /** Whether the cluster version lets the cluster remember removed users. */
   readonly remembersRemoved: boolean;
+  /** What the client needs to issue secrets, such as the nodes' public key (`nodesKey`) and their clock. */
   readonly overview: UsersOverview | undefined;
   /** The status of the node that has listed the users. */
   readonly status: NodeStatus;
@@ -99,11 +100,12 @@ export class ClusterUsers {
   }
 
   /**
-   * Returns the `ClusterUsers` that sends a call's requests, and the timeout of each request. If the caller gave a
-   * timeout, that is this object. Otherwise it is the one from `Internal.reach`, so that the default timeout counts
-   * neither the wait for a connection nor pauses of this process.
+   * Returns the `ClusterUsers` that sends a call's requests, and the timeout of each request.
+   *
+   * A timeout that the caller gives counts all time, as this object's clock does. The default timeout counts neither
+   * the wait for a connection nor pauses of this process, so it needs the object from `Internal.reach`.
    */
-  async #begin(call: string, options: Limit): Promise<[runner: ClusterUsers, timeoutMs: number]> {
+  async #begin(call: string, options: Limit): Promise<[sender: ClusterUsers, timeoutMs: number]> {
     checkOptions(call, options, ["timeoutMs"]);
     const timeoutMs = givenTimeout(options.timeoutMs);
     if (timeoutMs !== undefined) return [this, timeoutMs];
@@ -112,14 +114,18 @@ export class ClusterUsers {
 
   /** Lists the users, sorted by name. */
   async list(options: Limit = {}): Promise<readonly ListedUser[]> {
-    const [runner, timeoutMs] = await this.#begin("users.list", options);
-    const { users, overview } = await runner.read(timeoutMs);
+    const [sender, timeoutMs] = await this.#begin("users.list", options);
+    const { users, overview } = await sender.read(timeoutMs);
     const toReissue = new Set(overview?.toReissue);
-    return users.map(({ previous, nodesKey: _nodesKey, ...user }) => ({
-      ...user,
-      ...(previous && overview && previous.untilMs > overview.timeMs && { overlapUntilMs: previous.untilMs }),
-      ...(toReissue.has(user.name) && { needsReissue: true }),
-    }));
+    const clusterTimeMs = overview?.timeMs ?? Infinity;
+    return users.map(({ previous, nodesKey: _nodesKey, ...user }) => {
+      const isOverlapping = previous && previous.untilMs > clusterTimeMs;
+      return {
+        ...user,
+        ...(isOverlapping && { overlapUntilMs: previous.untilMs }),
+        ...(toReissue.has(user.name) && { needsReissue: true }),
+      };
+    });
   }
 
   /**
@@ -155,8 +161,8 @@ export class ClusterUsers {
     }
 
     const { runtime } = this.#cluster;
-    const [runner, timeoutMs] = await this.#begin("users.set", options);
-    const { users, overview, status } = await runner.read(timeoutMs);
+    const [sender, timeoutMs] = await this.#begin("users.set", options);
+    const { users, overview, status } = await sender.read(timeoutMs);
     if (overlapMs > 0 && !supportsUserDetails(status)) throw versionTooLowError(status);
 
     const ownSecret = this.#cluster.secret;
@@ -167,10 +173,10 @@ export class ClusterUsers {
       ownSecret !== undefined && name !== "default" && (settings.newSecret === true || !existing?.verifier);
     const generated = needsSecret ? randomUserSecret(runtime, name, ownSecret, overview?.nodesKey) : null;
 
-    // Only an explicit `overlapMs: 0` ends a running overlap, so this reads the setting without its default.
-    const oldSecretFields = settings.overlapMs === 0 ? existing && withoutOverlap(existing) : existing;
     const secretFields =
-      generated === null ? oldSecretFields : newSecretFields(generated.verifier, existing, overview, overlapMs);
+      generated === null
+        ? keptFields(existing, settings)
+        : newSecretFields(generated.verifier, existing, overview, overlapMs);
     const record = { verifier: null, ...secretFields, name, role, read, write };
     const command = setUser(record);
     if (!isUserCommand(command)) {
@@ -180,17 +186,17 @@ export class ClusterUsers {
       );
     }
 
+    // A new secret goes to the other clusters of a sharded store first, and only if all of them reply (`needsAll`). A
+    // call that fails cannot return the secret, and this order lets a repeated call generate another.
     const change = { name, record, timeoutMs, needsAll: false };
-    // A new secret goes to the other clusters of a sharded store first, and to this cluster last. A call that fails
-    // cannot return the secret, and this order lets a repeated call generate another.
-    if (generated !== null) await runner.#spread({ ...change, needsAll: true }, [status]);
-    const statuses = await runner.apply(command, timeoutMs);
+    if (generated !== null) await sender.#spread({ ...change, needsAll: true }, [status]);
+    const statuses = await sender.apply(command, timeoutMs);
 
     // Every change is also spread afterwards, with a fresh shard map: a group that joins meanwhile is either in that
     // map or copies the new record. The exception is an operator who has replaced its own secret, and can no longer
     // connect.
     const canStillConnect = generated === null || parseUserSecret(ownSecret)?.name !== name;
-    if (canStillConnect) await runner.#spread(change, statuses);
+    if (canStillConnect) await sender.#spread(change, statuses);
     return generated?.secret ?? null;
   }
 
@@ -204,19 +210,21 @@ export class ClusterUsers {
     }
 
     const { statuses, clientOf } = this.#cluster;
-    const [runner, timeoutMs] = await this.#begin("users.remove", options);
+    const [sender, timeoutMs] = await this.#begin("users.remove", options);
     const change = { name, record: null, timeoutMs, needsAll: false };
     let changed: readonly NodeStatus[];
     try {
-      changed = await runner.apply(removeUser(name), timeoutMs);
+      changed = await sender.apply(removeUser(name), timeoutMs);
     } catch (error) {
       // This cluster may lack the user because an earlier call removed it here, but missed another cluster of the
       // store. So remove it from the other clusters too, and succeed if one of them still had it.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
-      if (isUnknown && clientOf && (await runner.#spread(change, await statuses()))) return;
+      if (!isUnknown || !clientOf) throw error;
+      const wasElsewhere = await sender.#spread(change, await statuses());
+      if (wasElsewhere) return;
       throw error;
     }
-    await runner.#spread(change, changed);
+    await sender.#spread(change, changed);
   }
 
   /**
@@ -229,16 +237,17 @@ export class ClusterUsers {
     if (clientOf === undefined) return false;
     const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: change.timeoutMs };
     await poll(runtime.clock, limits, async () => {
-      // Fetch new statuses into `latest` only if those at hand do not suffice.
-      return showsAllMaps(latest) || showsAllMaps((latest = await statuses()));
+      if (showsAllMaps(latest)) return true;
+      latest = await statuses();
+      return showsAllMaps(latest);
     });
     return spreadUser(change, latest, clientOf);
   }
 
   /**
-   * @internal Gives this cluster those of the retired keys in `records` that it lacks. Nodes prove themselves to users
-   * with signing keys that belong to the nodes' secret. After that secret has changed, a record keeps the old keys,
-   * encrypted, so that the secrets of existing users still work.
+   * @internal Gives this cluster those of the retired keys in `records` that it lacks. A sharded store copies them
+   * along with its users, because secrets that were issued before a change of the nodes' secret work only with them
+   * (see `UsersOverview`).
    */
   async addRetiredKeys(records: readonly Uint8Array[], timeoutMs: number): Promise<void> {
     if (records.length === 0) return;
@@ -250,7 +259,8 @@ export class ClusterUsers {
 
   /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
   async #fitToVersion(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
-    if (!supports(versionOf(command), "userDetails")) return command;
+    const needsUserDetails = versionOf(command) >= SINCE.userDetails;
+    if (!needsUserDetails) return command;
     const { status } = await this.#cluster.ask("Status", [], timeoutMs);
     const fitted = supportsUserDetails(status) ? command : withoutDetails(command);
     if (fitted === null) throw versionTooLowError(status);
@@ -283,9 +293,14 @@ const versionIn = ({ groups }: NodeStatus): number => groups[USERS_GROUP]?.clust
 /** Whether the cluster version allows overlapping secrets, retired keys, and a memory of removed users. */
 const supportsUserDetails = (status: NodeStatus): boolean => supports(versionIn(status), "userDetails");
 const versionTooLowError = (status: NodeStatus): VersionError =>
-  new VersionError(versionTooLow(SINCE.userDetails, versionIn(status), true));
+  new VersionError(versionTooLow(SINCE.userDetails, versionIn(status), /* isCluster */ true));
 
-const withoutOverlap = ({ previous: _previous, ...user }: UserRecord): UserRecord => user;
+/** Returns the record of a user who gets no new secret. Only an explicit `overlapMs: 0` ends a running overlap. */
+function keptFields(existing: UserRecord | undefined, { overlapMs }: UserSettings): UserRecord | undefined {
+  if (existing === undefined || overlapMs !== 0) return existing;
+  const { previous: _previous, ...withoutOverlap } = existing;
+  return withoutOverlap;
+}
 
 /** Returns the fields of a user that describe its new secret. */
 function newSecretFields(

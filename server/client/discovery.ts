@@ -1,19 +1,20 @@
 // Member discovery: a client connects to its seeds, the addresses passed to `connect`, asks them for the members, and
 // then connects to those too.
 //
-// An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local
-// cluster with the same name, ids and secret. So a learned address carries no request until its handshake shows the
-// boot id that a trusted node has reported for that member, or the identity and the instance of the client's cluster
-// (transport/instance.ts). From then on it is trusted like a seed.
-//
-// The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can
-// come to lead to another cluster, so home.ts decides which nodes the client believes.
-//
 // Terms:
 // - A link (link.ts) holds the connections to one address. It is a seed, or is learned from a list of members.
 // - The home is the cluster that the client belongs to. A link's `objection` is home.ts's reason not to use the link.
-// - A boot id is the random id of a node's process.
+// - A node's handshake has three ids: its cluster's random identity, an instance id that changes with each restore of
+//   that cluster from a backup, and the boot id, which is the random id of the node's process.
 // - An address is retired once it has left the list of members. A node is removed once its id has left that list.
+//
+// An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local
+// cluster with the same name, ids and secret. So a learned address carries no request until its handshake shows the
+// boot id that a trusted node has reported for that member, or the home's identity and instance id. From then on it is
+// trusted like a seed.
+//
+// The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can
+// come to lead to another cluster, so home.ts decides which nodes the client believes.
 
 import { pausesOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { ANY_INSTANCE, isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
@@ -48,6 +49,15 @@ const leadsHome = ({ isTrusted, isRemoved, isRetired, isUsable }: Link): boolean
   isTrusted && !isRemoved && (isUsable || !isRetired);
 const refusalReasonOf = (end: TcpEnd): RefusedError["reason"] | undefined =>
   (end.state().error as Partial<RefusedError> | null)?.reason;
+/**
+ * Whether a node refuses the client for a reason that retrying cannot cure, such as a wrong secret or version. The
+ * other reasons are "try again later", another cluster at the address, and another node id at the address.
+ */
+function refusesForGood(end: TcpEnd): boolean {
+  const reason = refusalReasonOf(end);
+  return reason !== undefined && reason !== "busy" && reason !== "cluster" && reason !== "node";
+}
+const isOtherCluster = (end: TcpEnd): boolean => refusalReasonOf(end) === "cluster";
 
 /** The members of a cluster as a client knows them, and its links to them. */
 export class Discovery {
@@ -86,15 +96,16 @@ export class Discovery {
   #isClosed = false;
 
   /**
-   * The members that `status` reports. A program that names its nodes by id gets only those, so that it can examine a
-   * single node. Once the members have changed, such a list is out of date, and counts only as seeds.
+   * The nodes that `KvClient.status` asks, which are usually the members. But a program can examine only some nodes by
+   * giving every seed an id. That choice holds until the members change, because it is out of date then.
    */
   get reported(): readonly NodeAddress[] {
     const given = this.seeds.flatMap(({ address }) =>
       address.id === undefined ? [] : [{ ...address, id: address.id }],
     );
-    const isSelection = given.length === this.seeds.length && (this.#listed?.generation ?? 0) === 0;
-    return isSelection ? given.sort((a, b) => a.id - b.id) : this.members;
+    const allSeedsHaveIds = given.length === this.seeds.length;
+    const membersHaveChanged = (this.#listed?.generation ?? 0) > 0;
+    return allSeedsHaveIds && !membersHaveChanged ? given.sort((a, b) => a.id - b.id) : this.members;
   }
 
   /** If `identity` is given, the client believes only the nodes of that cluster. */
@@ -138,20 +149,20 @@ export class Discovery {
     const refusal = refusalOf(ends);
     if (refusal === null || !this.home.isKnown) return refusal;
 
-    const reasons = ends.map(refusalReasonOf);
-    // The reason "cluster" means that a node of another cluster answers at the address.
-    if (reasons.every((reason) => reason === "cluster")) {
-      // A new member may not have accepted the client yet, for example because it lacks the users.
-      const learned = Array.from(this.#learned.values(), (link) => this.#fallbacks.explain(link));
-      if (learned.some((end) => refusalReasonOf(end) !== "cluster")) return null;
-      if (!isIdentityRefusal(refusal)) return refusal;
-      return new RefusedError(refusal.reason, withRestartAdvice(refusal.message), refusal.detail);
-    }
+    if (ends.every(isOtherCluster)) return this.#refusalByOtherClusters(refusal);
 
-    // These count as dead nodes: no refusal, "busy" (try again later), another cluster, and another node id. The other
-    // reasons, such as a wrong secret or version, fail the calls if most addresses give one.
-    const refusing = ends.filter((_, i) => ![undefined, "busy", "cluster", "node"].includes(reasons[i]));
+    const refusing = ends.filter(refusesForGood);
     return 2 * refusing.length > ends.length ? refusalOf(refusing) : null;
+  }
+
+  /** Returns the error for a client at whose trusted addresses only other clusters answer, or null if there is hope. */
+  #refusalByOtherClusters(refusal: RefusedError): RefusedError | null {
+    // A new member may not have accepted the client yet, for example because it lacks the users.
+    const learned = Array.from(this.#learned.values(), (link) => this.#fallbacks.explain(link));
+    if (!learned.every(isOtherCluster)) return null;
+
+    if (!isIdentityRefusal(refusal)) return refusal;
+    return new RefusedError(refusal.reason, withRestartAdvice(refusal.message), refusal.detail);
   }
 
   /** Waits briefly for the client to choose its cluster, and resolves to whether it has. */
@@ -239,10 +250,12 @@ export class Discovery {
     await Promise.all(this.links.map(({ end }) => end.close()));
   }
 
+  /** Runs after `CHOICE_MS`. If the client has no home by then, it gives the busy seeds until `BUSY_CHOICE_MS`. */
   #onOverdue(): void {
     this.#isOverdue = true;
-    this.#waitsForBusy = !this.home.isKnown;
-    if (this.#waitsForBusy) {
+    if (this.home.isKnown) {
+      this.#waitsForBusy = false;
+    } else {
       this.#cancelChoice = pausesOf(this.#clock).afterRunning(BUSY_CHOICE_MS - CHOICE_MS, () => {
         this.#waitsForBusy = false;
         this.#update();
@@ -270,7 +283,10 @@ export class Discovery {
     this.#update();
   };
 
-  /** Shuts out the links to other clusters, and takes the newest members that the remaining ones have listed. */
+  /**
+   * Shuts out the links to other clusters, and takes the newest members that the remaining ones have listed. It must
+   * run between each change of the links and the next use of their `objection` or of `#listed`, and may run more often.
+   */
   #review(): void {
     const { seeds, links } = this;
     const busy = this.#waitsForBusy ? seeds.filter(({ end }) => refusalReasonOf(end) === "busy") : [];
@@ -337,26 +353,31 @@ export class Discovery {
     const namesNodeId = ({ address }: Link): boolean => address.id !== undefined;
     this.links = [...all.filter(namesNodeId), ...all.filter((link) => !namesNodeId(link))];
 
-    // Compute the members, from the list and the seeds.
-    const members = new Map<number, NodeAddress>();
-    for (const { id, host, port } of listed ?? []) members.set(id, { id, host, port });
-    for (const { nodeId: id, address } of this.seeds) {
-      if (id === undefined) continue;
-      // A member is shown at the address that the program gave for it, while the client uses that one.
-      const isGiven = address.id === id && members.has(id) && !this.#learned.has(id);
-      // A listed port of 0 means that the node has picked a free port, so only the seed has its real address.
-      const usesSeedAddress = listed === undefined || isGiven || members.get(id)?.port === 0;
-      if (usesSeedAddress) members.set(id, { ...address, id });
-    }
-    this.members = [...members.values()].sort((a, b) => a.id - b.id);
-
-    this.#markRemoved();
+    this.members = this.#membersFrom(listed);
+    for (const seed of this.seeds) this.#markIfGone(seed);
     // The steps above may have changed which links are trusted or retired, so judge the links again.
     this.#review();
 
     this.#recheckLater();
     this.#polls.update(this.links);
     for (const listener of this.#listeners) listener();
+  }
+
+  /** Returns the listed members, each at the address that the client uses. Without a list, the seeds stand in. */
+  #membersFrom(listed: readonly Member[] | undefined): NodeAddress[] {
+    const members = new Map<number, NodeAddress>();
+    for (const { id, host, port } of listed ?? []) members.set(id, { id, host, port });
+
+    for (const { nodeId: id, address } of this.seeds) {
+      if (id === undefined) continue;
+      const isSeedOfMember = address.id === id && members.has(id);
+      // The client opens a learned link only to a member for which no seed will do.
+      const isSeedInUse = isSeedOfMember && !this.#learned.has(id);
+      // A listed port of 0 means that the node has picked a free port, so only the seed has its real address.
+      const isPortUnlisted = members.get(id)?.port === 0;
+      if (listed === undefined || isSeedInUse || isPortUnlisted) members.set(id, { ...address, id });
+    }
+    return [...members.values()].sort((a, b) => a.id - b.id);
   }
 
   /** Closes the links to addresses that are no longer listed, opens the missing ones, and checks their boot ids. */
@@ -382,48 +403,53 @@ export class Discovery {
   }
 
   /**
-   * Updates each seed's `isRemoved` and `isRetired`, and drops its connection to a node that was just removed. The seed
+   * Updates a seed's `isRemoved` and `isRetired`, and drops its connection to a node that was just removed. The seed
    * keeps dialling: a load balancer then picks another node, and the address may come to serve a new member or a
    * restored cluster.
    */
-  #markRemoved(): void {
+  #markIfGone(seed: Link): void {
     const listed = this.#listed;
-    for (const seed of this.seeds) {
-      const { isRemoved: wasRemoved, nodeId } = seed;
-      // A node can have been removed only if the members have changed at least once.
-      const canBeRemoved = listed !== null && listed.generation > 0 && nodeId !== undefined;
-      // This is undefined while there is no list.
-      const isAddressListed = listed?.members.some((member) => seed.isAt(member));
+    const wasRemoved = seed.isRemoved;
+    seed.isRemoved = listed !== null && this.#leadsToRemovedNode(seed, listed);
+    if (listed === null) return;
 
-      // The node is removed if its id is not listed, unless a new member may be at the address by now. Without a live
-      // connection, `nodeId` is only that of the last node there. And a new connection may lead to a member that only a
-      // newer list names, so the connection must last until its node has sent a list.
-      const isNodeUncertain = !seed.end.isResponsive || this.#asking.has(seed);
-      const mayBeNewMember = isAddressListed === true && isNodeUncertain && seed.address.id === undefined;
-      seed.isRemoved = canBeRemoved && !mayBeNewMember && !listed.members.some(({ id }) => id === nodeId);
+    // The address is retired if it was listed once, and no longer is.
+    const isAddressListed = listed.members.some((member) => seed.isAt(member));
+    if (isAddressListed) this.#advertised.add(seed);
+    seed.isRetired = !isAddressListed && this.#advertised.has(seed);
 
-      // The address is retired if it was listed once, and no longer is.
-      if (isAddressListed === true) this.#advertised.add(seed);
-      if (isAddressListed !== undefined) seed.isRetired = !isAddressListed && this.#advertised.has(seed);
+    // Only a seed that names no node id can accept another node on a new connection.
+    if (seed.isRemoved && !wasRemoved && seed.end.isResponsive && seed.address.id === undefined) seed.end.reconnect();
+  }
 
-      // Only a seed that names no node id can accept another node on a new connection.
-      if (seed.isRemoved && !wasRemoved && seed.end.isResponsive && seed.address.id === undefined) seed.end.reconnect();
-    }
+  /** Whether the node behind a seed has left the list of members. */
+  #leadsToRemovedNode(seed: Link, { generation, members }: Membership): boolean {
+    // In generation 0, the members have never changed.
+    if (generation === 0 || seed.nodeId === undefined) return false;
+    if (members.some(({ id }) => id === seed.nodeId)) return false;
+
+    // The id is not listed, but a new member may be at the address by now. Without a live connection, `nodeId` is only
+    // that of the last node there. And a new connection may lead to a member that only a newer list names, so the
+    // connection must last until its node has sent a list.
+    const isNodeUncertain = !seed.end.isResponsive || this.#asking.has(seed);
+    const mayBeNewMember = isNodeUncertain && seed.address.id === undefined && members.some((each) => seed.isAt(each));
+    return !mayBeNewMember;
   }
 
   /** Whether a seed already leads to this member, so that it needs no learned link. */
   #hasSeedFor(member: NodeAddress): boolean {
-    return this.seeds.some((seed) =>
-      seed.isAt(member)
-        ? (seed.address.id ?? member.id) === member.id
-        : seed.address.id === member.id && seed.end.state().error === null && seed.objection === null,
-    );
+    return this.seeds.some((seed) => {
+      const namesMember = seed.address.id === member.id;
+      if (seed.isAt(member)) return namesMember || seed.address.id === undefined;
+      // A seed at another address, such as that of a tunnel, will do while it works.
+      return namesMember && seed.end.state().error === null && seed.objection === null;
+    });
   }
 
   /**
-   * Whether a member's host name has led to another node, which the client must not use, or which knows no leader.
-   * While DNS fails, the name's last good address may belong to that node, and only a new connection looks the name up
-   * again.
+   * Whether a link should reconnect, in order to look its host name up again. While DNS fails, a link uses the name's
+   * last good IP address, which may belong to another node by now. That shows as a node with the wrong id at a member's
+   * address. The link stays if that node is still of use: it belongs to the home, and knows a leader.
    */
   #isMisdirected(link: Link): boolean {
     const isUseful = link.objection === null && link.mayHaveLeader;
@@ -431,17 +457,20 @@ export class Discovery {
     return this.#listed?.members.some((member) => link.isAt(member) && member.id !== link.nodeId) === true;
   }
 
-  /**
-   * Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been
-   * starting.
-   */
+  /** Whether a newer list of members could change the client's view of a working link. */
+  #needsNewList(link: Link): boolean {
+    if (!link.end.isResponsive || !link.canForward) return false;
+    // The nodes may still have been starting.
+    if (!link.isTrusted || this.#listed === null) return true;
+    // The client has found a restored cluster, and moves there once a list shows that its home has no leader.
+    if (this.home.hasSuccessor) return true;
+    // An objection may go away once both the node and the home have an identity to compare.
+    return link.objection !== null && (link.identity === null || this.home.identity === null);
+  }
+
+  /** Schedules the next refresh, with exponential backoff, while some link needs a new list or a new connection. */
   #recheckLater(): void {
-    // `hasSuccessor` means that the client has found a restored cluster, and moves there once its home has no leader.
-    const isUndecided = ({ objection, identity }: Link): boolean =>
-      this.home.hasSuccessor || (objection !== null && (identity === null || this.home.identity === null));
-    const needsRecheck = (link: Link): boolean =>
-      link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null || isUndecided(link));
-    if (!this.links.some((link) => needsRecheck(link) || this.#isMisdirected(link))) {
+    if (!this.links.some((link) => this.#needsNewList(link) || this.#isMisdirected(link))) {
       if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
       this.#recheckTimer = undefined;
       this.#recheckMs = REFRESH_MS;

@@ -4,20 +4,18 @@
 // file about each link, which holds the client's connections to one address. The seeds are the links to the addresses
 // that the program gave.
 //
-// - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
+// - If the seeds lead to several clusters, the home is that of most of them. A tie is an error. A seed that is down
+//   does not count.
 // - If the client is given an identity beforehand, no other identity counts, however many addresses lead to it. For
 //   example, the map of a sharded store records the identity of each group's cluster.
 // - A node without an identity counts if the home has none either, or if the home lists that node's boot id, the
 //   random id of its process.
-// - The home moves only to a restore of itself, and only while it has no leader.
+// - The home moves only to a restore of itself, and only while it has no leader. The client does not look for a restore
+//   at the addresses of removed members, because those machines may serve something else by now.
 //
 // Each instance has a floor (`floorOf`), the revision at which it began. The original cluster has floor 0, and a later
-// restore has a higher one. A trial restore, which is a copy for testing a backup, has a negative floor.
-//
-// An address that is down does not count towards the choice among several clusters.
-//
-// When it looks for a restored cluster, the client ignores the addresses of removed members, because those machines may
-// serve something else by now.
+// restore has a higher one. A trial restore, which is a copy for testing a backup, has a negative floor. A named
+// restore comes from a backup without an identity, so only the cluster's name ties it to the original.
 
 import { identityRefusal, isNamedRestore, RefusedError, type InstanceId } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
@@ -89,10 +87,12 @@ export class Home {
     } else if (this.#instance === undefined) {
       this.#instance = latestInstanceOf(trusted, this.identity);
     }
-    // Null is the instance of a cluster that was never restored, so `??=` would wrongly replace it.
+    // If `#choose` has found no identity, the home may be a cluster that has none. Its instance still counts.
     if (this.identity === null && this.#instance === undefined) this.#instance = instanceWithoutIdentityOf(trusted);
 
-    for (const link of connected) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);
+    // After a move, the list of members is that of the cluster which the client has left.
+    const listed = hasMoved ? null : survey.listed;
+    for (const link of connected) link.objection = this.#objectionTo(link, listed);
     this.isKnown ||= trusted.some(({ objection }) => objection === null);
     return hasMoved;
   }
@@ -111,6 +111,14 @@ export class Home {
   /** The error for a client that cannot choose its home. */
   refusal(): RefusedError | null {
     return this.conflict === null ? null : new RefusedError("cluster", this.conflict);
+  }
+
+  /**
+   * Returns the error for one link whose node has shown another identity than the home's, or null. A named restore is
+   * exempt, because it got a new identity although it may continue the home.
+   */
+  refusalOf({ identity, instanceId = this.#instance, address }: Link): RefusedError | null {
+    return isNamedRestore(instanceId) ? null : identityRefusal(identity, this.identity, addressText(address));
   }
 
   /** Moves to the latest restore of the home that a link leads to, unless the home still has a leader. */
@@ -133,9 +141,9 @@ export class Home {
     // Only a higher floor can be a later restore. That also rules out a trial restore.
     if (!this.isKnown || floorOf(instanceId) <= floorOf(this.#instance)) return false;
     if (this.#isIdentityGiven) return identity === this.identity;
-    // The identities must be equal, unless there is nothing to compare: the home or the node has none, or the restore
-    // is a "named" one. That comes from a backup without an identity, so only the cluster's name ties it to the home.
-    return this.identity === null || identity === this.identity || identity === null || isNamedRestore(instanceId);
+
+    const canCompareIdentities = this.identity !== null && identity !== null && !isNamedRestore(instanceId);
+    return canCompareIdentities ? identity === this.identity : true;
   }
 
   /** Takes the identity of the home, as soon as the links leave no doubt about it. */
@@ -143,10 +151,10 @@ export class Home {
     const candidates = trusted.filter(({ instanceId }) => {
       return instanceId !== undefined && (this.#instance === undefined || instanceId === this.#instance);
     });
-    // The cluster that the client already uses had no identity, and has got one since.
-    const upgraded = candidates.find(
-      (link) => link.identity !== null && (isListed(link, listed) || (this.isKnown && isAtMember(link, listed))),
-    );
+    // The cluster that the client already uses may have got an identity by an upgrade. The client knows its nodes by
+    // their boot ids, or, if they have restarted since the list, by their ids and addresses.
+    const isKnownNode = (link: Link): boolean => isListed(link, listed) || (this.isKnown && isAtMember(link, listed));
+    const upgraded = candidates.find((link) => link.identity !== null && isKnownNode(link));
 
     // A camp is the seeds that lead to one cluster. `first` and `second` are the two largest.
     const camps = campsOf(candidates.filter((link) => seeds.includes(link) && !link.isRetired));
@@ -166,14 +174,16 @@ export class Home {
       const mayBeRivals = busy.filter((seed) => !isListedByFirst(seed));
       if (!isDoneWaiting || second.length + mayBeRivals.length > first.length) return;
 
-      // This is undefined if there is no tie, and null if the tied camp shows no identity.
-      const tiedIdentity = second.length === first.length ? second[0]?.identity : undefined;
-      // Wait if the tie may go away: a camp without an identity may be about to show the favourite's, and a busy seed
-      // may join either camp.
-      if (tiedIdentity === null || (tiedIdentity !== undefined && busy.length > 0)) return;
-      if (tiedIdentity !== undefined && tiedIdentity !== favourite.identity) {
-        this.conflict = describeTie(camps);
-        return;
+      const [rival] = second;
+      if (rival !== undefined && second.length === first.length) {
+        // Wait if the tie may go away: a camp without an identity may be about to show the favourite's, and a busy seed
+        // may join either camp.
+        if (rival.identity === null || busy.length > 0) return;
+        // Two instances of one cluster are no conflict. The later one comes first, and wins.
+        if (rival.identity !== favourite.identity) {
+          this.conflict = describeTie(camps);
+          return;
+        }
       }
     }
 
@@ -181,14 +191,7 @@ export class Home {
     this.#instance = favourite.instanceId;
   }
 
-  /**
-   * Returns the error for one link whose node has shown another identity than the home's, or null. A named restore is
-   * exempt: its backup had no identity, so it got a new one although it may continue the home.
-   */
-  refusalOf({ identity, instanceId = this.#instance, address }: Link): RefusedError | null {
-    return isNamedRestore(instanceId) ? null : identityRefusal(identity, this.identity, addressText(address));
-  }
-
+  /** Returns the reason not to use a link, or null. */
   #objectionTo(link: Link, listed: Membership | null): string | null {
     const { identity, instanceId = this.#instance } = link;
     const foreign = this.refusalOf(link);
@@ -198,6 +201,8 @@ export class Home {
       const isEarlierInstance = floorOf(instanceId) < floorOf(this.#instance) && floorOf(instanceId) >= 0;
       return isEarlierInstance ? OUTDATED : NOT_FOLLOWED;
     }
+
+    // The node may yet prove that it belongs to the home, by an identity or by appearing in the list of members.
     const isOwn = identity === this.identity || (identity === null && isListed(link, listed));
     return isOwn ? null : UNPROVEN;
   }
@@ -220,6 +225,7 @@ function campsOf(links: readonly Link[]): Link[][] {
     .sort((a, b) => b.length - a.length || floorOf(b[0]?.instanceId) - floorOf(a[0]?.instanceId));
 }
 
+/** Whether the list of members has the boot id of the node behind the link. */
 function isListed({ end }: Link, listed: Membership | null): boolean {
   return end.bootId !== "" && listed?.members.some(({ bootId }) => bootId === end.bootId) === true;
 }

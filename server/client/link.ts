@@ -105,15 +105,17 @@ export class Link {
    * release 0.2.0 sends without it.
    */
   get instanceId(): InstanceId | undefined {
-    if (this.list === null || this.end.instanceId !== undefined) return this.end.instanceId;
+    if (this.end.instanceId !== undefined) return this.end.instanceId;
+    if (this.list === null) return undefined;
+
     // Null is the id of a cluster that was never restored. In a list, an empty node reports `ANY_INSTANCE`.
     const { instanceId = null } = this.list.cluster ?? {};
     return instanceId === ANY_INSTANCE ? undefined : instanceId;
   }
 
   /**
-   * Whether the node's last list of members reported a leader; older releases report none. Before the first list, any
-   * node that forwards counts as having one.
+   * Whether the node's last list of members reported a leader. A list of release 0.2.0 lacks that field, which counts
+   * as no leader. Before the first list, any node that forwards counts as having one.
    */
   get mayHaveLeader(): boolean {
     return this.list === null ? this.canForward : this.list.cluster?.hasLeader === true;
@@ -137,7 +139,10 @@ export class Link {
    */
   call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
     if (this.objection !== null) return Promise.resolve(null);
-    if (this.address.id === id || (!this.canForward && this.nodeId === id)) return this.end.call(method, args, hint);
+    if (this.address.id === id) return this.end.call(method, args, hint);
+    // A node that cannot forward understands no target either.
+    if (!this.canForward && this.nodeId === id) return this.end.call(method, args, hint);
+
     // The target is a prefix of the method's name, as in "@2/kv/…". `groupEnd` adds any such prefix, not only a
     // group's.
     const end = getOrMake(this.#addressed, id, () => groupEnd(this.end, `${ADDRESS_MARK}${id}`));
@@ -154,7 +159,10 @@ export class Link {
     if (nowMs - this.#failures.lastAtMs > REDIAL_MS) this.#failures = { count: 0, firstAtMs: nowMs, lastAtMs: nowMs };
     const failures = this.#failures;
     failures.lastAtMs = nowMs;
-    if (++failures.count < REDIAL_FAILURES || nowMs - failures.firstAtMs < REDIAL_MS) return;
+    failures.count++;
+    if (failures.count < REDIAL_FAILURES || nowMs - failures.firstAtMs < REDIAL_MS) return;
+
+    // End the series, so that the next failure begins a new one.
     failures.lastAtMs = -Infinity;
     this.end.reconnect();
   }

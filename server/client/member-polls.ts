@@ -6,7 +6,7 @@ import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { digestOf, MEMBERS_POLL, POLL_MS, type Membership } from "../protocol/members.js";
 import type { Link } from "./link.js";
 
-/** Marks a call as a long poll. These polls are never cancelled, and have no timer to stop while they are queued. */
+/** Marks a call as a long poll. These polls are never cancelled, and need no notice of waiting in a queue. */
 const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
 /** The least time between two polls that bring no news. A node that is closing answers at once. */
 const MIN_INTERVAL_MS = 250;
@@ -33,9 +33,9 @@ export class MemberPolls {
   #polled: Link | undefined;
   #changingUntilMs = -Infinity;
   /**
-   * Whether a node has held a poll for more than twice `POLL_MS`, which a node with many clients does by itself. From
-   * then on the client adds `true` to a poll's arguments. That says that it has no RPC timeout, and lets the node hold
-   * polls longer still. So a short-lived client never offers that.
+   * Whether a node has held a poll for more than twice `POLL_MS`, which shows that it has many clients. Later polls
+   * then say that they have no RPC timeout, which lets the node hold them longer still. A short-lived client never gets
+   * this far.
    */
   #wasProlonged = false;
   #isClosed = false;
@@ -61,7 +61,8 @@ export class MemberPolls {
       for (const link of idle) this.#poll(link);
     } else if (idle.length > 0 && idle.length === pollable.length) {
       // No link is busy, so start the one poll, and remember its link.
-      this.#poll((this.#polled = this.#choose(idle)));
+      this.#polled = this.#choose(idle);
+      this.#poll(this.#polled);
     }
   }
 
@@ -72,11 +73,12 @@ export class MemberPolls {
   #choose(links: readonly Link[]): Link {
     const hasLeader = (link: Link): boolean => link.list?.cluster?.hasLeader === true;
     const inUse = links.find((link) => link.end.state().inFlight > 0 && hasLeader(link));
-    // Otherwise stay with the last link, or take the one after it. If the last link is gone, its index is -1, so the
-    // one after it is the first.
-    const lastIndex = links.indexOf(this.#polled as Link);
-    const stays = lastIndex >= 0 && hasLeader(links[lastIndex] as Link);
-    return inUse ?? (links[stays ? lastIndex : (lastIndex + 1) % links.length] as Link);
+    if (inUse !== undefined) return inUse;
+
+    const last = this.#polled;
+    if (last === undefined || !links.includes(last)) return links[0] as Link;
+    if (hasLeader(last)) return last;
+    return links[(links.indexOf(last) + 1) % links.length] as Link;
   }
 
   close(): void {
@@ -87,8 +89,7 @@ export class MemberPolls {
   #poll(link: Link): void {
     const { bootId } = link.end;
     const sentAtMs = this.#clock.now();
-    // A poll's first argument is the digest of the list that this node sent last. It is left out if there is none.
-    const digestArgs = link.list === null ? [] : [digestOf(link.list)];
+    const knownDigest = link.list === null ? undefined : digestOf(link.list);
     const next = (): void => {
       this.#busy.delete(link);
       this.update(this.#links);
@@ -96,17 +97,22 @@ export class MemberPolls {
     const onReply = (reply: Membership | null): void => {
       if (this.#isClosed) return;
       this.#wasProlonged ||= reply !== null && this.#clock.now() - sentAtMs > 2 * POLL_MS;
-      const isNews = reply !== null && digestArgs.length > 0 && !digestArgs.includes(digestOf(reply));
+      const isNews = reply !== null && knownDigest !== undefined && digestOf(reply) !== knownDigest;
       const pauseMs = isNews ? 0 : Math.max(0, sentAtMs + MIN_INTERVAL_MS - this.#clock.now());
       this.#busy.set(link, this.#clock.setTimeout(next, pauseMs));
       this.#onReply(link, reply);
     };
 
     this.#busy.set(link, undefined);
-    const args = this.#wasProlonged && digestArgs.length > 0 ? [...digestArgs, true] : digestArgs;
-    link.end.call<Membership>(MEMBERS_POLL, args, LONG_POLL).then(onReply, (error: unknown) => {
+    link.end.call<Membership>(MEMBERS_POLL, this.#argsOf(knownDigest), LONG_POLL).then(onReply, (error: unknown) => {
       if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
       onReply(null);
     });
+  }
+
+  /** Returns a poll's arguments. `digest` is that of the list which the node sent last, if it has sent one. */
+  #argsOf(digest: number | undefined): [digest?: number, isUntimed?: true] {
+    if (digest === undefined) return [];
+    return this.#wasProlonged ? [digest, true] : [digest];
   }
 }

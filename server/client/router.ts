@@ -18,25 +18,28 @@ const GRACE_MS = 100;
 const DISCOVERY_MS = 100;
 
 /**
- * Whether a call may be only a probe. service/client/failover.ts uses two cheap RPCs for that: it finds the leader by
- * ending a session that does not exist, and sends `rules`, a query for versions, as a heartbeat. A probe of a dead node
- * says nothing about the node that forwarded it.
+ * Whether a forwarded call without a reply counts against its gateway. It does not if the call may have been aimed at a
+ * dead node on purpose. Admin calls are, and so are the two RPCs with which service/client/failover.ts probes the
+ * nodes.
  */
-const isProbe = (method: string): boolean => method.endsWith(Method.endSession) || method.endsWith(Method.rules);
+function countsAgainstGateway(method: string): boolean {
+  const isProbe = method.endsWith(Method.endSession) || method.endsWith(Method.rules);
+  return !isProbe && !method.startsWith(`${NODE_GROUP}/`);
+}
 
 export class Router {
   readonly #discovery: Discovery;
   readonly #clock: Clock;
   /** For each member, how often its forwarding node has failed. The count selects the next one. */
   readonly #failures = new Map<number, number>();
-  readonly #strangerAdvice: string | undefined;
+  readonly #wrongClusterAdvice: string | undefined;
 
   /**
-   * If another cluster answers at an address, the error ends with a remedy. `strangerAdvice` replaces that remedy, for
-   * a client whose addresses the program has not chosen.
+   * If another cluster answers at an address, the error ends with a remedy. `wrongClusterAdvice` replaces that remedy,
+   * for a client whose addresses the program has not chosen.
    */
-  constructor(discovery: Discovery, clock: Clock, strangerAdvice?: string) {
-    this.#strangerAdvice = strangerAdvice;
+  constructor(discovery: Discovery, clock: Clock, wrongClusterAdvice?: string) {
+    this.#wrongClusterAdvice = wrongClusterAdvice;
     this.#discovery = discovery;
     this.#clock = clock;
   }
@@ -63,23 +66,6 @@ export class Router {
     return members.length > 0 ? members : usable;
   }
 
-  /** Returns a member's name, and the problem of the client's own link to it, for error messages. */
-  about(id: number): { readonly name: string; readonly trouble: string | null } {
-    const { members, links } = this.#discovery;
-    const member = members.find((each) => each.id === id);
-    const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
-    const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    const own = link === undefined ? null : this.#troubleWithRemedy(link, link.end.about().trouble ?? link.objection);
-    // The advertised addresses may never have worked for this client. Then the cause is at the address that it was
-    // given.
-    const down = this.#discovery.seeds.filter(
-      (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
-    );
-    if (link?.isUsable === true || this.gateways.length > 0 || down.length === 0) return { name, trouble: own };
-    const reasons = down.map((seed) => `${seed.end.about().name}: ${this.#troubleWithRemedy(seed) ?? "no answer"}`);
-    return { name, trouble: `${own ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
-  }
-
   /**
    * Returns one endpoint per member for the replicated service in `group`, as a list that follows the members. A call
    * without a reply throws the error from `fatalError`, if there is one, instead of being retried. The list stops
@@ -102,7 +88,7 @@ export class Router {
     };
     const endOf = (id: number): ClientEnd => ({
       call: <R>(method: string, args: unknown, hint?: CallHint) => {
-        // The first look-up spares a call the allocation of the closure.
+        // `getOrMake` alone would do, but would allocate its callback for every call.
         const route = routes.get(method) ?? getOrMake(routes, method, () => `${group}/${method}`);
         return this.call<Reply>(id, route, args, hint).then(checkReply) as Promise<R | null>;
       },
@@ -140,8 +126,8 @@ export class Router {
     let { restores } = discovery;
     const unsubscribe = discovery.onChange(() => {
       const { members } = discovery;
-      // Calls that are in flight keep their old list. If that had one node, they could not fail over, so wait for the
-      // whole list.
+      // Do not replace the first, empty list by a partial one. Calls in flight keep their list, and could not fail over
+      // if it had only the first node that answered.
       if (current.ids.length === 0 && !discovery.isSettled && this.gateways.length > 0) return;
       const isSame = members.length === current.ids.length && members.every(({ id }) => current.ids.includes(id));
       // A new list also makes the client forget the cluster version, which a restore may have lowered.
@@ -152,6 +138,57 @@ export class Router {
     });
     signal?.addEventListener("abort", unsubscribe);
     return current;
+  }
+
+  #directLink(id: number): Link | undefined {
+    for (const link of this.#discovery.links) if (link.nodeId === id && link.isUsable) return link;
+    return undefined;
+  }
+
+  async #send<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
+    // Until the client knows its cluster, a connection would deliver the call to whichever node answers.
+    if (!this.#discovery.home.isKnown && !(await this.#discovery.untilHome())) return null;
+
+    // A direct link may have come up during a wait.
+    const direct = this.#directLink(id);
+    if (direct !== undefined) return direct.call(id, method, args, hint);
+
+    const { gateways } = this;
+    if (gateways.length === 0) {
+      // A link that is connecting or silent may still deliver the call.
+      const own = this.#discovery.links.find((link) => link.nodeId === id && link.isTrusted);
+      return own === undefined ? null : own.call(id, method, args, hint);
+    }
+
+    const failures = this.#failures.get(id) ?? 0;
+    const gateway = gateways[failures % gateways.length] as Link;
+    const reply = await gateway.call<R>(id, method, args, hint);
+    if (reply !== null) return reply;
+    this.#failures.set(id, failures + 1);
+    if (countsAgainstGateway(method)) gateway.noteFailure();
+    return null;
+  }
+
+  // The texts for error messages.
+
+  /** Returns a member's name, and the problem of the client's own link to it. */
+  about(id: number): { readonly name: string; readonly trouble: string | null } {
+    const { members, links, seeds } = this.#discovery;
+    const member = members.find((each) => each.id === id);
+    const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
+    const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
+    const cause = link?.end.about().trouble ?? link?.objection ?? null;
+    const trouble = link === undefined ? null : this.#troubleWithRemedy(link, cause);
+    if (link?.isUsable === true || this.gateways.length > 0) return { name, trouble };
+
+    // The advertised addresses may never have worked for this client. Then the cause is at the address that it was
+    // given.
+    const downSeeds = seeds.filter((seed) => seed !== link && seed.address.id === undefined && !seed.isUsable);
+    if (downSeeds.length === 0) return { name, trouble };
+    const reasons = downSeeds.map(
+      (seed) => `${seed.end.about().name}: ${this.#troubleWithRemedy(seed) ?? "no answer"}`,
+    );
+    return { name, trouble: `${trouble ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
   }
 
   #aboutSeeds(): { readonly name: string; readonly trouble: string | null } {
@@ -166,36 +203,8 @@ export class Router {
   #troubleWithRemedy(link: Link, trouble = link.end.about().trouble): string | null {
     const error = link.end.state().error ?? this.#discovery.home.refusalOf(link);
     if (trouble === null || !isIdentityRefusal(error)) return trouble;
-    if (this.#strangerAdvice === undefined) return withRestartAdvice(trouble);
+    if (this.#wrongClusterAdvice === undefined) return withRestartAdvice(trouble);
     // The text has the form "problem; remedy". Keep the problem, and replace the remedy.
-    return `${trouble.slice(0, trouble.lastIndexOf("; "))}; ${this.#strangerAdvice}`;
-  }
-
-  #directLink(id: number): Link | undefined {
-    for (const link of this.#discovery.links) if (link.nodeId === id && link.isUsable) return link;
-    return undefined;
-  }
-
-  async #send<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
-    // Until the client knows its cluster, a connection would deliver the call to whichever node answers.
-    if (!this.#discovery.home.isKnown && !(await this.#discovery.untilHome())) return null;
-
-    // A direct link may have come up during a wait. Then no gateway is considered. With an empty list, `gateway` is
-    // undefined, and the call goes over the member's own link.
-    const direct = this.#directLink(id);
-    const gateways = direct === undefined ? this.gateways : [];
-    const failures = this.#failures.get(id) ?? 0;
-    const gateway = gateways[failures % gateways.length];
-    if (gateway === undefined) {
-      // A link that is connecting or silent may still deliver the call.
-      const own = direct ?? this.#discovery.links.find((link) => link.nodeId === id && link.isTrusted);
-      return own === undefined ? null : own.call(id, method, args, hint);
-    }
-
-    const reply = await gateway.call<R>(id, method, args, hint);
-    if (reply !== null) return reply;
-    this.#failures.set(id, failures + 1);
-    if (!isProbe(method) && !method.startsWith(`${NODE_GROUP}/`)) gateway.noteFailure();
-    return null;
+    return `${trouble.slice(0, trouble.lastIndexOf("; "))}; ${this.#wrongClusterAdvice}`;
   }
 }

@@ -5,7 +5,7 @@ import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
 import type { UserRecord } from "../protocol/admin.js";
 import { placeOf } from "../protocol/shards.js";
-import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
+import { holdsMapOf, type GroupStatus, type NodeStatus } from "../protocol/status.js";
 import { isSameOverlap, isSameUser, removeUser, setUser, type UserCommand } from "../users/users.js";
 
 /** The parts of a client of one cluster that this file needs. */
@@ -32,11 +32,16 @@ export interface UserChange {
 
 /** Whether these statuses tell for each key/value group if it holds a shard map. */
 export function showsAllMaps(statuses: readonly NodeStatus[]): boolean {
-  const entries = statuses.flatMap(({ groups }) => Object.entries(groups)).filter(([, { store }]) => store);
+  const kvReplicas = replicasIn(statuses).filter(({ replica }) => replica.store);
   // A replica that has not caught up may just not have applied its map yet, so only a map that it shows is conclusive.
   // Release 0.1.0 does not report `isCaughtUp`.
-  const conclusive = entries.filter(([, { isCaughtUp, sharding }]) => isCaughtUp !== false || sharding?.hasMap);
-  return entries.every(([name]) => conclusive.some(([other]) => other === name));
+  const conclusive = kvReplicas.filter(({ replica }) => replica.isCaughtUp !== false || replica.sharding?.hasMap);
+  const decidedGroups = new Set(conclusive.map(({ group }) => group));
+  return kvReplicas.every(({ group }) => decidedGroups.has(group));
+}
+
+function replicasIn(statuses: readonly NodeStatus[]): { group: string; replica: GroupStatus }[] {
+  return statuses.flatMap(({ groups }) => Object.entries(groups).map(([group, replica]) => ({ group, replica })));
 }
 
 /**
@@ -50,21 +55,26 @@ export async function spreadUser(
   statuses: readonly NodeStatus[],
   clientOf: (group: string) => UsersClient,
 ): Promise<boolean> {
-  const entries = statuses.flatMap(({ groups }) => Object.entries(groups));
+  const mapReplicas = replicasIn(statuses).filter(({ replica }) => replica.sharding?.hasMap);
+  const mapGroups = new Set(mapReplicas.map(({ group }) => group));
+
   let isChanged = false;
-  // Visit each group that holds a map, once, although several nodes report it.
-  for (const name of new Set(entries.flatMap(([each, { sharding }]) => (sharding?.hasMap ? each : [])))) {
-    const home = clientOf(name);
+  for (const name of mapGroups) {
+    const mapClient = clientOf(name);
     try {
-      isChanged = (await spreadInStore(change, home)) || isChanged;
+      const isStoreChanged = await spreadInStore(change, mapClient);
+      isChanged ||= isStoreChanged;
     } finally {
-      await home.close();
+      await mapClient.close();
     }
   }
   return isChanged;
 }
 
-async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, home: UsersClient): Promise<boolean> {
+async function spreadInStore(
+  { name, record, timeoutMs, needsAll }: UserChange,
+  mapClient: UsersClient,
+): Promise<boolean> {
   const missed: { readonly place: string; readonly error: KvraftError }[] = [];
   // Returns a `catch` handler that adds `place` to `missed`. Two errors are no miss, because they leave nothing to
   // change: the store is not sharded, or the user to remove does not exist.
@@ -73,9 +83,9 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
     if (!(error instanceof NotShardedError) && error.code !== "NO_SUCH_USER") missed.push({ place, error });
   };
 
-  const { store, groups = [] } =
-    (await home.shards.groups({ timeoutMs }).catch(recordMiss("the groups in the shard map"))) ?? {};
-  const clusters = groups.map((group) => ({ place: placeOf(group), client: home.shards.connectTo(group) }));
+  const map = await mapClient.shards.groups({ timeoutMs }).catch(recordMiss("the groups in the shard map"));
+  const { store, groups = [] } = map ?? {};
+  const clusters = groups.map((group) => ({ place: placeOf(group), client: mapClient.shards.connectTo(group) }));
   try {
     const needsChange = async ({ client }: (typeof clusters)[number]): Promise<boolean> => {
       const { users, status } = await client.users.read(timeoutMs);
@@ -87,9 +97,10 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
     const command = record === null ? removeUser(name) : setUser(record);
     const checks = clusters.map((cluster) => needsChange(cluster).catch(recordMiss(cluster.place)));
 
-    // With `needsAll`, wait for all checks, and change nothing if one of them has added to `missed`.
-    // Without `needsAll`, each cluster is changed as soon as it replies, so that one that is down delays no other.
-    const isCancelled = needsAll && (await Promise.all(checks).then(() => missed.length > 0));
+    // With `needsAll`, change nothing unless every cluster has replied. Otherwise change each cluster as soon as it
+    // replies, so that one that is down delays no other.
+    const isAnyMissed = (): boolean => missed.length > 0;
+    const isCancelled = needsAll && (await Promise.all(checks).then(isAnyMissed));
     const changes = clusters.map(async ({ place, client }, i) => {
       if (isCancelled || (await checks[i]) !== true) return false;
       await client.users.apply(command, timeoutMs).catch(recordMiss(place));

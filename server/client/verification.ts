@@ -122,8 +122,8 @@ async function checkVersion(route: VerifyRoute, signal: AbortSignal): Promise<vo
     versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
     return versions.length === 0 || supports(Math.max(...versions), "replicaComparison");
   });
-  // `true` makes the message speak of the cluster version, not of a state machine's.
-  if (!isReached) throw new VersionError(versionTooLow(SINCE.replicaComparison, Math.max(...versions), true));
+  if (isReached) return;
+  throw new VersionError(versionTooLow(SINCE.replicaComparison, Math.max(...versions), /* isCluster */ true));
 }
 
 /** Follows one replica through the comparison at `index`, or a later one that has superseded it. */
@@ -134,8 +134,8 @@ class ReplicaWatch {
   readonly #index: number;
   /** A majority's verdict is kept, because a rebuilt replica may agree in the next comparison. */
   #final: ReplicaVerification | null = null;
-  /** A text that changes whenever the replica makes progress, and the time of its last change. */
-  #progress = { mark: "", atMs: 0 };
+  /** How far the replica had come when it last made progress, and the time of that. */
+  #progress = { index: -1, bytes: -1, atMs: 0 };
 
   constructor(node: number, group: string, index: number) {
     this.#node = node;
@@ -154,8 +154,10 @@ class ReplicaWatch {
 
     // Progress means that the replica applies entries up to the comparison, or hashes more bytes. A replica that has
     // finished waits for the digests of the others, so their bytes count for it too.
-    const mark = `${Math.min(group.appliedIndex, this.#index)} ${group.comparison?.isDone ? allBytes : this.bytes}`;
-    if (mark !== this.#progress.mark) this.#progress = { mark, atMs: nowMs };
+    const index = Math.min(group.appliedIndex, this.#index);
+    const bytes = group.comparison?.isDone ? allBytes : this.bytes;
+    const hasProgressed = index !== this.#progress.index || bytes !== this.#progress.bytes;
+    if (hasProgressed) this.#progress = { index, bytes, atMs: nowMs };
     if (nowMs - this.#progress.atMs < STALL_MS) return null;
     return this.#unchecked(`it has made no progress for ${STALL_MS / 1000} s`);
   }
@@ -173,17 +175,24 @@ class ReplicaWatch {
     const outcome = digest === null ? "incomparable" : verdict;
     if (!isDone || outcome === null) return null;
 
+    // The system group has the kind "custom" too, but its state machine is not the program's.
+    const isProgramsMachine = kind === "custom" && this.#group !== USERS_GROUP;
     let reason: string | null = null;
     if (comparison.differsAgain) {
+      // The replica was rebuilt, and still differs.
       reason = `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}`;
-    } else if (outcome === "differs" && kind === "custom" && this.#group !== USERS_GROUP) {
+    } else if (outcome === "differs" && isProgramsMachine) {
       reason = `its state differs from the majority's, so it copies theirs by itself; ${CHECK_CUSTOM}`;
     }
 
     const found = { node: this.#node, group: this.#group, outcome, reason, index, digest, damagedFiles } as const;
     // "conflict" and "unconfirmed" can still change when more digests arrive. Any other outcome is kept in `#final`.
     const isFinal = outcome !== "conflict" && outcome !== "unconfirmed";
-    if (isFinal) return (this.#final = found);
+    if (isFinal) {
+      this.#final = found;
+      return found;
+    }
+    // A copy counts as one with its source, which may be the reason why there is no majority yet.
     return comparison.isCopy ? { ...found, isCopy: true } : found;
   }
 

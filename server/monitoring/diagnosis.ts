@@ -10,7 +10,7 @@ import { overviewOf } from "./member-overview.js";
 import { fullness } from "../protocol/status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import type { ShardGroupSummary } from "./figures.js";
-import { findingsOf, historyBytesOf, isWhole, newestStores, type Finding } from "./findings.js";
+import { findingsOf, historyBytesOf, wereAllVotersAsked, newestStoreStatuses, type Finding } from "./findings.js";
 import type { Health } from "./health.js";
 import { verdictOf } from "./verdict.js";
 
@@ -34,18 +34,21 @@ type StorePart = Omit<Diagnosis, "verdict">;
 
 const SEVERITIES: readonly Finding["severity"][] = ["error", "warning", "note"];
 
-/** `maps` names the groups whose shard maps count; by default all. */
-export async function diagnose(health: Health, probe: StoreProbe, maps?: readonly string[]): Promise<Diagnosis> {
+/** If `mapGroups` is given, only the shard maps in the groups with these names are examined. */
+export async function diagnose(health: Health, probe: StoreProbe, mapGroups?: readonly string[]): Promise<Diagnosis> {
   const groups = health.samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
   const withMap = new Set(groups.flatMap(([name, { sharding }]) => (sharding?.hasMap ? name : [])));
-  const readable = [...withMap].filter((name) => (maps?.includes(name) ?? true) && !health.leaderless.includes(name));
-  // `isWhole` says that all members were asked. If the user has named only some, there is no verdict on the cluster,
-  // and its sharded stores are left out.
-  const stores = isWhole(health) ? await Promise.all(readable.map((name) => diagnoseStore(name, health, probe))) : [];
+  const readable = [...withMap].filter(
+    (name) => (mapGroups?.includes(name) ?? true) && !health.leaderless.includes(name),
+  );
+  // If the user has named only some nodes, there is no verdict on the cluster, and its sharded stores are left out.
+  const stores = wereAllVotersAsked(health)
+    ? await Promise.all(readable.map((name) => diagnoseStore(name, health, probe)))
+    : [];
   const findings = [...findingsOf(health), ...stores.flatMap((store) => store.findings)];
   return {
     findings: SEVERITIES.flatMap((wanted) => findings.filter(({ severity }) => severity === wanted)),
-    verdict: isWhole(health) ? verdictOf(overviewOf(health)) : null,
+    verdict: wereAllVotersAsked(health) ? verdictOf(overviewOf(health)) : null,
     shardGroups: stores.flatMap(({ shardGroups }) => shardGroups),
   };
 }
@@ -112,7 +115,7 @@ function summaryOf(group: ShardGroup, health: Health | KvraftError, state: Shard
   const statuses = samples.flatMap(({ status }) => status ?? []);
   // A shard group is one key/value group of some cluster. `group.name` is its name in the shard map, and `group.group`
   // is its name within that cluster.
-  const kvStatus = newestStores(samples).get(group.group ?? DEFAULT_GROUP);
+  const kvStatus = newestStoreStatuses(samples).get(group.group ?? DEFAULT_GROUP);
   const free = statuses.flatMap(({ freeDiskBytes }) => freeDiskBytes ?? []);
   return {
     name: group.name,
@@ -155,7 +158,8 @@ function moveFindings(state: ShardMapState): Finding[] {
   }
   const next = going.find(({ hasBegun }) => hasBegun) ?? going[0];
   if (next !== undefined) {
-    const text = `shard ${next.shard} ${next.hasBegun ? "is moving" : "will move"} ${next.route}${andMore(going, "to move")}`;
+    const verb = next.hasBegun ? "is moving" : "will move";
+    const text = `shard ${next.shard} ${verb} ${next.route}${andMore(going, "to move")}`;
     findings.push({ severity: "note", text });
   }
   return findings;

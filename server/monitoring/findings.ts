@@ -13,7 +13,7 @@ import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { overviewOf } from "./member-overview.js";
 import { DIFFERS_AGAIN } from "../protocol/comparison.js";
-import { DISK_IS_FULL, LAST_COPY, notHealthy, type NodeStatus, type Sample } from "../protocol/status.js";
+import { allGroups, DISK_IS_FULL, LAST_COPY, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import { bytes, count, percent } from "./figures.js";
@@ -45,7 +45,7 @@ export function findingsOf(health: Health): Finding[] {
     ...outage,
 
     // The key/value store of each group.
-    ...[...newestStores(samples)].flatMap(([name, store]) => [
+    ...[...newestStoreStatuses(samples)].flatMap(([name, store]) => [
       ...capacityFindings(name, store),
       ...oldLimitWarnings(name, store),
       ...historyFindings(samples, name),
@@ -80,16 +80,21 @@ export function findingsOf(health: Health): Finding[] {
   ];
 }
 
-/** Whether a node's files are gone, and no majority is known to serve without it. */
+/**
+ * Whether memory may hold the last copy of the data: the files of a running node are gone, and no majority is known to
+ * serve without that node.
+ */
 export function isMemoryLastCopy(health: Health): boolean {
   if (health.samples.every(({ status }) => status?.filesGone === undefined)) return false;
 
   const intact = health.samples.flatMap(({ id, status }) => (status && status.filesGone === undefined ? id : []));
+  // An electorate is a set of voters of which a group needs a majority.
   const hasIntactMajority = ({ voters }: Health["electorates"][number]): boolean =>
     2 * voters.filter((id) => intact.includes(id)).length > voters.length;
-  // The first test only counts the voters that still have their files. The overview also checks that a majority works
-  // and is connected, but it can judge that only if all voters were asked.
-  return !health.electorates.every(hasIntactMajority) || (isWhole(health) && !overviewOf(health).hasMajority);
+  if (!health.electorates.every(hasIntactMajority)) return true;
+
+  // A majority has its files, but must also work and be connected. That can be judged only if all voters were asked.
+  return wereAllVotersAsked(health) && !overviewOf(health).hasMajority;
 }
 
 /**
@@ -107,12 +112,12 @@ function rescueFindings(health: Health): Finding[] {
 }
 
 /** Whether all voters were asked for their status. A user may name only some nodes, to see just those. */
-export function isWhole({ electorates, samples }: Health): boolean {
+export function wereAllVotersAsked({ electorates, samples }: Health): boolean {
   return electorates.every(({ voters }) => voters.every((id) => samples.some((sample) => sample.id === id)));
 }
 
 /** Returns each key/value group's store, as the replica that has applied most reports it. */
-export function newestStores(samples: readonly Sample[]): Map<string, StoreStatus> {
+export function newestStoreStatuses(samples: readonly Sample[]): Map<string, StoreStatus> {
   const groups = samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
   // A Map keeps the last entry for each name, so the replica with the highest index must come last.
   groups.sort(([, a], [, b]) => a.appliedIndex - b.appliedIndex);
@@ -143,7 +148,7 @@ function outageFindings(health: Health): Finding[] {
   if (health.samples.every(({ status }) => status === null)) {
     return [{ severity: "error", text: "no node answers", advice: "start the nodes, or check their addresses" }];
   }
-  if (!isWhole(health)) return [];
+  if (!wereAllVotersAsked(health)) return [];
 
   const { hasMajority, hasLeader, members, stoppedGroups } = overviewOf(health);
   if (stoppedGroups !== undefined) {
@@ -235,8 +240,8 @@ function capacityFindings(name: string, store: StoreStatus): Finding[] {
   if (fraction < NEARLY_FULL) return [];
 
   const { keys, maxKeys, maxBytes, limitedBy } = store;
-  // `fullness` returns the larger of two quotients unchanged, so this comparison tells which limit is nearer.
-  const isByKeys = keys / (maxKeys ?? Infinity) === fraction;
+  // Name the limit that is nearer.
+  const isByKeys = keys / (maxKeys ?? Infinity) >= store.bytes / (maxBytes ?? Infinity);
   const freeBytes = (maxBytes ?? Infinity) - store.bytes;
   // The store is full if it has its maximum of keys, if it has almost its maximum of bytes (`FULL` is 99 %), or if a
   // key of average size no longer fits.
@@ -248,6 +253,7 @@ function capacityFindings(name: string, store: StoreStatus): Finding[] {
     : `${bytes(store.bytes)} of ${bytes(maxBytes ?? 0)}`;
   const usageCommand = name === "kv" ? '"kvraft usage"' : `"kvraft usage --group ${name}"`;
   const limit = isByKeys ? "maxKeys" : "maxStateBytes or the memory";
+  // `limitedBy` names the node whose heap or memory sets the limit, and `MORE_OF` says how to enlarge either.
   const remedy =
     isByKeys || limitedBy === undefined
       ? `raise ${limit} on every node`
@@ -297,9 +303,11 @@ function nodeErrors(health: Health, isOutage: boolean): Finding[] {
   return health.nodes.flatMap((node, i) => {
     const sample = health.samples[i] as Sample;
     const lines = problemLines([node]);
-    // The last argument says whether the finding on the outage has the advice for this node too. It usually has. But
-    // the finding on a stopped state machine says nothing about a node that is down.
-    const advice = adviceFor(sample, node.problems, isOutage && !(isOutageOfStateMachines && sample.status === null));
+    // The finding on an outage usually has the advice for this node too. But a finding on stopped state machines says
+    // nothing about a node that is down.
+    const isDown = sample.status === null;
+    const isCoveredByOutage = isOutageOfStateMachines ? !isDown : isOutage;
+    const advice = adviceFor(sample, node.problems, isCoveredByOutage);
     return lines.map((text, line): Finding => {
       const isLast = line === lines.length - 1;
       return { severity: "error", text, node: node.id, ...(isLast && advice !== null && { advice }) };
@@ -316,11 +324,10 @@ function adviceFor({ status }: Sample, problems: readonly string[], isCoveredByO
   if (has("the disk hangs")) return "check its disk";
 
   const stopped = stoppedMachinesOf(status);
-  // `notHealthy` has a line for each stopped group. If it has more lines than there are stopped state machines, some
-  // group has stopped for another reason.
-  if (status !== null && notHealthy(status).length > stopped.length) {
-    return "read its log, remove the cause, and restart it";
-  }
+  const failedGroups = Object.values(allGroups(status)).filter(({ failure }) => failure !== null);
+  // Each stopped state machine accounts for one failed group.
+  const hasOtherFailure = failedGroups.length > stopped.length;
+  if (hasOtherFailure) return "read its log, remove the cause, and restart it";
   if (isCoveredByOutage) return null;
 
   if (stopped.some((group) => !needsUpgrade(status, group))) {
@@ -385,6 +392,7 @@ function versionNotes(status: NodeStatus): Finding[] {
 function secretRotationNotes(samples: readonly Sample[]): Finding[] {
   const rotating = samples.filter(({ status }) => status?.previousSecret !== undefined);
   if (rotating.length === 0) return [];
+  // Existing users rely on keys that derive from the previous secret, so the cluster must first store those.
   const next = rotating.every(({ status }) => status?.previousSecret === "removable")
     ? "remove it once every node and client has the new one"
     : "keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3, and until every shard group runs with the new one";

@@ -22,8 +22,9 @@ export interface GroupView {
  *   restarted Raft node knows of no commit beyond its snapshot.
  */
 export function groupViews(samples: readonly Sample[]): GroupView[] {
-  const views = furthestViews(samples).map((view) => {
+  const views = viewsOfAllGroups(samples).map((view) => {
     const replicas = samples.flatMap(({ status }) => allGroups(status)[view.name] ?? []);
+    // Release 0.1.0 does not report `isCaughtUp`, and counts as caught up.
     if (replicas.some(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false)) return view;
 
     const isPaxos = samples.some(({ status }) => status?.engine === "paxos");
@@ -47,7 +48,7 @@ function electionMembersOf(replicas: readonly GroupStatus[], isPaxos: boolean): 
 
 /** Returns each group with the newest members that some node knows to be committed. */
 export function committedViews(samples: readonly Sample[]): GroupView[] {
-  return furthestViews(samples).filter(hasMembers);
+  return viewsOfAllGroups(samples).filter(hasMembers);
 }
 
 function hasMembers({ members }: MemberList): boolean {
@@ -58,29 +59,31 @@ function hasMembers({ members }: MemberList): boolean {
  * Like `committedViews`, but includes the groups of which no node knows committed members. A node that was added knows
  * none after a restart, unless it has a snapshot.
  */
-function furthestViews(samples: readonly Sample[]): GroupView[] {
+function viewsOfAllGroups(samples: readonly Sample[]): GroupView[] {
   const views = new Map<string, GroupView>();
 
   // Older releases report no members. For them, assume that every sampled node and each of its peers is a voter.
   const nodeIds = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
   const assumedMembers = [...nodeIds].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
 
-  // Replicas are ranked by their commit index. The half point only breaks a tie, in favour of a leader that has
-  // committed an entry of its term (`isSettled`).
-  const rank = ({ commitIndex, isSettled }: GroupStatus): number => commitIndex + (isSettled ? 0.5 : 0);
-
   for (const [name, status] of samples.flatMap((sample) => Object.entries(allGroups(sample.status)))) {
     const best = views.get(name);
     const { generation = 0, members = assumedMembers } = status.members ?? {};
-    // This is positive if the replica is ahead of the best one so far. The generation counts before the rank, because a
-    // restarted node knows a generation, but not yet its commit index.
-    const aheadBy = best === undefined ? 1 : generation - best.generation || rank(status) - rank(best.status);
     const view = { name, status, generation, members };
     // A view without members never replaces a view with members.
-    const isBetter = best === undefined || !hasMembers(best) || (aheadBy > 0 && hasMembers(view));
+    const isBetter = best === undefined || !hasMembers(best) || (hasMembers(view) && isAhead(view, best));
     if (isBetter) views.set(name, view);
   }
   return [...views.values()];
+}
+
+/** Whether the replica behind view `a` knows more than the one behind `b`. */
+function isAhead(a: GroupView, b: GroupView): boolean {
+  // The generation comes first, because a restarted node knows a generation, but not yet its commit index.
+  if (a.generation !== b.generation) return a.generation > b.generation;
+  if (a.status.commitIndex !== b.status.commitIndex) return a.status.commitIndex > b.status.commitIndex;
+  // A tie goes to a leader that has committed an entry of its term.
+  return a.status.isSettled && !b.status.isSettled;
 }
 
 /** Returns the newest desired members that any node has applied. */
@@ -119,8 +122,11 @@ export function changeOf(
 
   // Different incarnations mean a replacement, unless one is unknown (""). But a node that was added later
   // (`hasJoined`) cannot be one of the cluster's first members, so it replaces a member whose incarnation is unknown.
-  const mayBeSameNode = wanted.incarnation === "" || (member.incarnation === "" && wanted.hasJoined !== true);
-  if (!mayBeSameNode && member.incarnation !== wanted.incarnation) return "replacing";
+  const mayBeSameNode =
+    member.incarnation === wanted.incarnation ||
+    wanted.incarnation === "" ||
+    (member.incarnation === "" && wanted.hasJoined !== true);
+  if (!mayBeSameNode) return "replacing";
 
   // A voter is never demoted. It is removed and added again as a learner, which counts as a replacement.
   if (member.isVoter !== wanted.isVoter) return wanted.isVoter ? "promoting" : "replacing";

@@ -66,7 +66,8 @@ export function healthOf(asked: readonly Sample[], targets?: Targets): Health {
   // Find each node's own problems, and the links that are missing between voters.
   const answeringVoters = samples.filter(({ id, status }) => status !== null && views.some((view) => votes(view, id)));
   const nodes = samples.map((sample): NodeHealth => {
-    const otherVoters = answeringVoters.includes(sample) ? answeringVoters.filter((other) => other !== sample) : [];
+    const isAnsweringVoter = answeringVoters.includes(sample);
+    const otherVoters = isAnsweringVoter ? answeringVoters.filter((other) => other !== sample) : [];
     const unreached = otherVoters.flatMap(({ id }) => (reaches(sample, id) ? [] : id));
     const problems = sample.status === null ? [whyNoStatus(sample, samples)] : problemsOf(sample.status, targets);
     return { id: sample.id, problems, unreached };
@@ -108,12 +109,13 @@ function problemsOf(status: NodeStatus, targets: Targets | undefined): string[] 
   const full = status.diskSpace === "full" ? [DISK_IS_FULL] : [];
   if (targets === undefined) return [...new Set([...notReady(status), ...full])];
 
-  const checkTarget = (name: string, group: GroupStatus): GroupStatus => {
+  // This returns the group's status, in which `isCaughtUp` also requires that the replica has reached the target.
+  const judgedByTarget = (name: string, group: GroupStatus): GroupStatus => {
     // A group has no target until some node has reported a current commit index. No replica counts as caught up then.
     const hasReachedTarget = Math.min(group.appliedIndex, group.durableIndex) >= (targets.get(name) ?? Infinity);
     return { ...group, isCaughtUp: group.isCaughtUp !== false && hasReachedTarget };
   };
-  return [...new Set([...notReady(withGroups(status, checkTarget)), ...full])];
+  return [...new Set([...notReady(withGroups(status, judgedByTarget)), ...full])];
 }
 
 const votes = (view: GroupView, id: number): boolean => memberOf(view, id)?.isVoter === true;
@@ -142,11 +144,11 @@ function isLed(name: string, samples: readonly Sample[]): boolean {
  */
 function voterSetsOf(view: GroupView, desired: DesiredMembers | null, ready: readonly Sample[]): number[][] {
   const present = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
-  // A leader counts a new voter before the promotion is committed.
+  // `view.members` are the committed members, but the leader's `followers` show a promotion before it is committed.
   const promoted = view.status.followers.flatMap(({ id, isVoter }) => (isVoter && !votes(view, id) ? id : []));
   const sets = [present, [...present, ...promoted]];
   if (desired !== null && desired.generation >= view.generation) {
-    // A voter leaves before its successor with the same id can begin to catch up.
+    // A replacement keeps the id, so the old voter must leave before the new node can be added and catch up.
     sets.push(present.filter((id) => changeOf(memberOf(view, id), memberOf(desired, id)) !== "replacing"));
     const wanted = desired.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
     if (wanted.every((id) => votes(view, id) || ready.some((sample) => sample.id === id))) sets.push(wanted);

@@ -16,10 +16,11 @@ export interface MemberStatus {
   readonly role: "voter" | "learner";
   /** The groups that the node leads, except for the internal system group. */
   readonly leads: readonly string[];
-  /** Why the node takes no part at the moment, or null if it does. */
+  /** Why the node takes no part at all, for example because it is down, or null. A node that only lags has none. */
   readonly problem: string | null;
   /**
-   * Why the node is not ready, as its `/readyz` says, or why it does not answer. A voter counts only if this is empty.
+   * The stricter check: why the node is not ready, as its `/readyz` says, or why it does not answer. A voter counts
+   * towards `failuresTolerated` only if this is empty.
    */
   readonly notReady?: readonly string[];
   /** If the node is a voter: the other voters that answer, but that it has no connection to. */
@@ -80,24 +81,21 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
       // This has the node's entry in each group's member list, or undefined if the group lacks the node.
       const entries = views.map((view) => memberOf(view, id));
       const lags = views.map((view) => lagOf(view, id, sample));
-      const ledGroups = Object.entries(sample?.status?.groups ?? {}).filter(
-        ([, { role, failure }]) => role === "leader" && failure === null,
-      );
       return {
         id,
         address: listed.find((each) => each.id === id && each.address !== "")?.address ?? sample?.address ?? "",
         role: entries.some((member) => member?.isVoter) ? "voter" : "learner",
-        leads: ledGroups.flatMap(([name]) => (name === USERS_GROUP ? [] : name)),
+        leads: groupsLedBy(sample),
         problem: problemOf(sample),
         notReady: health?.problems ?? [NOT_REACHED],
         unreached: health?.unreached ?? [],
         lag: lags.includes(null) ? null : (lags as number[]).reduce((sum, lag) => sum + lag, 0),
-        // Report the change of the first group that has one to make. Without desired members, there is no change.
-        change: entries.map((member) => desired && changeOf(member, memberOf(desired, id))).find(Boolean) ?? null,
+        change: desired === null ? null : firstChangeOf(id, views, desired),
       };
     });
 
-  // A group has a majority if some working voter, together with the working voters that it reaches, makes one.
+  // A group has a majority if some working voter, together with the working voters that it reaches, makes one. A node
+  // counts as working even if one of its state machines has stopped.
   const working = samples.filter((sample) => problemOf(sample) === null);
   const hasMajority = (view: GroupView, excludedIds: readonly number[] = []): boolean => {
     const voterIds = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
@@ -120,6 +118,22 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
     failuresTolerated,
     warnings: loneFounderWarnings(samples),
   };
+}
+
+/** Returns the groups that a node leads, without the system group, whose name is `USERS_GROUP`. */
+function groupsLedBy(sample: Sample | undefined): string[] {
+  const groups = Object.entries(sample?.status?.groups ?? {});
+  const led = groups.filter(([, { role, failure }]) => role === "leader" && failure === null);
+  return led.map(([name]) => name).filter((name) => name !== USERS_GROUP);
+}
+
+/** Returns the change of node `id` in the first group that has one to make, or null. */
+function firstChangeOf(id: number, views: readonly GroupView[], desired: DesiredMembers): MemberStatus["change"] {
+  for (const view of views) {
+    const change = changeOf(memberOf(view, id), memberOf(desired, id));
+    if (change !== null) return change;
+  }
+  return null;
 }
 
 /**
@@ -148,7 +162,7 @@ function stepOf(view: GroupView, id: number, target: DesiredMembers, samples: re
   const { commitIndex } = view.status;
   const lag = lagOf(view, id, sample) ?? commitIndex;
   const state = sample?.error ? `does not answer: ${sample.error}` : `is catching up: ${lag} entries behind`;
-  // Catching up covers the progress from 0.1 to 0.9.
+  // The progress is 0.1 while the learner lacks all entries, and 0.9 once it lacks none. The rest is the promotion.
   return { fraction: 0.9 - (0.8 * lag) / Math.max(commitIndex, 1), message: `node ${id} ${state}` };
 }
 
@@ -164,7 +178,8 @@ function lagOf({ name, status }: GroupView, id: number, sample: Sample | undefin
 function problemOf(sample: Sample | undefined): string | null {
   if (sample === undefined) return NOT_REACHED;
   if (sample.status === null) return sample.error;
-  // A node that was added follows its leaders before it is promoted, and counts as admitted only then.
+  // A node that was added reports `isAdmitted` only once it has caught up and has its role in every group. But it takes
+  // part as soon as it follows a leader.
   const isFollowing = Object.values(sample.status.groups).some(({ leader }) => leader !== null);
   if (!sample.status.isAdmitted && !isFollowing) return "it waits to be admitted";
   // A node whose custom state machine has stopped still takes part in its other groups.

@@ -3,9 +3,9 @@
 
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
-import { allGroups, type Sample } from "../protocol/status.js";
+import { allGroups, type NodeStatus, type Sample } from "../protocol/status.js";
 import { groupViews, memberOf } from "./group-views.js";
-import { canElect, healthOf, majorityOf, type Health } from "./health.js";
+import { canElect, healthOf, majorityOf, type Health, type NodeHealth } from "./health.js";
 import { slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
 
@@ -33,11 +33,11 @@ export async function checkReadiness(
   clock: Clock,
   timeoutMs = CATCH_UP_TIMEOUT_MS,
 ): Promise<Health> {
-  let targets = new Map<string, number>();
+  const targets = new Map<string, number>();
   const checkOnce = async (): Promise<Health> => {
     const samples = await sample();
-    // Each group keeps its first target, because the old entries come last and so override the new ones.
-    targets = new Map([...commitIndexes(samples), ...targets]);
+    // Each group keeps its first target.
+    for (const [group, index] of commitIndexes(samples)) if (!targets.has(group)) targets.set(group, index);
     return healthOf(samples, targets);
   };
 
@@ -46,7 +46,8 @@ export async function checkReadiness(
     // A node with a slow disk may first have to finish the sync in progress.
     const slowMs = 2 * Math.max(...health.samples.map(({ status }) => slowMsOf(status)));
     await clock.sleep(POLL_INTERVAL_MS);
-    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs + slowMs - POLL_INTERVAL_MS }, async () => {
+    const leftMs = timeoutMs + slowMs - POLL_INTERVAL_MS;
+    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: leftMs }, async () => {
       health = await checkOnce();
       return !mayImprove(health);
     });
@@ -83,28 +84,32 @@ export function stopVerdict(health: Health, id: number): StopVerdict {
   const members = new Set([...health.samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
 
-  const obstacles = [...obstaclesTo(health, id)];
-  // Nodes without authentication hide their internal system group from `groups`. Users do not see that group, so its
-  // obstacle is reported only if no visible group has one.
-  const visible = obstacles.filter(([name]) => statuses.some(({ groups }) => name in groups));
-  const reasons =
-    statuses.length === 0
-      ? ["no node answers"]
-      : (visible.length > 0 ? visible : obstacles).map(([, reason]) => reason);
+  const reasons = statuses.length === 0 ? ["no node answers"] : reasonsToShow(obstaclesTo(health, id), statuses);
   if (reasons.length === 0) return { canStop: true, reasons };
 
   // Add the problems of the other nodes, which explain the obstacles.
   const views = groupViews(health.samples);
-  const others = [...members].flatMap((other) => {
-    // A member that was not sampled is a problem too. A former member, which a restarted node may still have among its
-    // peers, is left out: `flatMap` drops the empty array.
-    const isMember = views.some((view) => memberOf(view, other));
-    const ifUnsampled = isMember
-      ? { id: other, problems: ["it is not in the list of nodes given"], unreached: [] }
-      : [];
-    return other === id ? [] : (health.nodes.find((node) => node.id === other) ?? ifUnsampled);
-  });
+  const others: NodeHealth[] = [];
+  for (const other of members) {
+    if (other === id) continue;
+    const sampled = health.nodes.find((node) => node.id === other);
+    if (sampled !== undefined) {
+      others.push(sampled);
+    } else if (views.some((view) => memberOf(view, other))) {
+      // Only a present member is missed. A restarted node may still have a former one among its peers.
+      others.push({ id: other, problems: ["it is not in the list of nodes given"], unreached: [] });
+    }
+  }
   return { canStop: false, reasons: [...reasons, ...problemLines(others)] };
+}
+
+/**
+ * Returns the obstacles of the groups that the statuses list in `groups`. The system group is missing there if it has
+ * no users to store. Operators do not know it then, so its obstacle is returned only if there is no other.
+ */
+function reasonsToShow(obstacles: ReadonlyMap<string, string>, statuses: readonly NodeStatus[]): string[] {
+  const visible = [...obstacles].filter(([name]) => statuses.some(({ groups }) => name in groups));
+  return visible.length > 0 ? visible.map(([, reason]) => reason) : [...obstacles.values()];
 }
 
 /** Returns, by group, why it might not serve without node `id`. */
@@ -117,8 +122,11 @@ function obstaclesTo({ electorates, leaderless }: Health, id: number): Map<strin
     const kept = links.size - (links.has(id) ? 1 : 0);
     const needed = majorityOf(voters);
     // Either too few ready voters would remain, or enough would remain, but with links missing between them.
-    const sentenceEnd = kept < needed ? `, and would keep ${kept}` : " that all reach each other";
-    obstacles.set(group, `group ${group} needs ${needed} caught-up nodes${sentenceEnd}`);
+    const reason =
+      kept < needed
+        ? `group ${group} needs ${needed} caught-up nodes, and would keep ${kept}`
+        : `group ${group} needs ${needed} caught-up nodes that all reach each other`;
+    obstacles.set(group, reason);
   }
   for (const group of leaderless) if (!obstacles.has(group)) obstacles.set(group, `group ${group} has no leader`);
   return obstacles;

@@ -56,7 +56,8 @@ export class SlownessWatch {
     this.#idleChecks++;
     for (const [i, { syncs, lastSyncMs }] of this.#options.storages().entries()) {
       if (syncs > (this.#syncCounts[i] ?? 0)) {
-        if (lastSyncMs < SLOW_SYNC_MS && this.#idleChecks > IDLE_CHECKS) this.#syncDurationsMs.length = 0;
+        const mayBeRepaired = this.#idleChecks > IDLE_CHECKS && lastSyncMs < SLOW_SYNC_MS;
+        if (mayBeRepaired) this.#syncDurationsMs.length = 0;
         this.#idleChecks = 0;
         addSample(this.#syncDurationsMs, lastSyncMs, SYNC_SAMPLES);
       }
@@ -92,7 +93,8 @@ export class SlownessWatch {
 }
 
 function addSample(samples: number[], ms: number, kept: number): void {
-  if (samples.push(ms) > kept) samples.shift();
+  samples.push(ms);
+  if (samples.length > kept) samples.shift();
 }
 
 export function describeSlowness({ peer, ms }: Slowness): { readonly text: string; readonly advice: string } {

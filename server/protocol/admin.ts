@@ -23,6 +23,13 @@ export const PEER_SERVICE = "Peer";
 export const isSlowAdminCall = (method: string): boolean =>
   method.includes(`/${NODE_SERVICE}.`) && !method.endsWith(".Status");
 
+/**
+ * The limit for a write that a node makes while a remote caller waits. The node's first write takes two commits,
+ * because it has to open a client session first. Each commit may wait for two syncs of a slow disk. Background work
+ * writes to the node's own groups without a timeout.
+ */
+export const WRITE_DEADLINE = { timeoutMs: 18_000 };
+
 /** The target of a change of members: the desired members, as the system group stores them. */
 export interface Target extends DesiredMembers {
   /** The ids that were removed most recently, which tell a repeated removal from a mistyped id. */
@@ -68,6 +75,18 @@ export type AdminReply =
       readonly message: string;
       readonly leader: number | null;
     };
+
+/** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
+export interface UserRecord extends User {
+  readonly name: string;
+  readonly read: readonly string[];
+  readonly write: readonly string[];
+  /**
+   * @internal The public key with which this user's client authenticates the nodes; see `UsersOverview`.
+   * It is unknown if the secret was issued below cluster version 3.
+   */
+  readonly nodesKey?: Uint8Array;
+}
 
 /**
  * The data that a client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none.
@@ -130,23 +149,4 @@ export function makePeerService(
       return meet(id, incarnation, replace, typeof meant === "string" ? meant : undefined);
     },
   });
-}
-
-/**
- * The limit for a write that a node makes while a remote caller waits. The node's first write takes two commits,
- * because it has to open a client session first. Each commit may wait for two syncs of a slow disk. Background work
- * writes to the node's own groups without a timeout.
- */
-export const WRITE_DEADLINE = { timeoutMs: 18_000 };
-
-/** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
-export interface UserRecord extends User {
-  readonly name: string;
-  readonly read: readonly string[];
-  readonly write: readonly string[];
-  /**
-   * @internal The public key with which this user's client authenticates the nodes; see `UsersOverview`.
-   * It is unknown if the secret was issued below cluster version 3.
-   */
-  readonly nodesKey?: Uint8Array;
 }

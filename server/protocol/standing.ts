@@ -85,8 +85,8 @@ export function namesExactly(list: MemberList | null, self: Self): boolean {
 export function hasItsPlace(self: Self, lists: readonly MemberList[], desired: MemberList | null): boolean {
   const selfIn = (list: MemberList | null): Member | undefined =>
     list?.members.find((member) => isExactly(member, self));
-  // The second test does not depend on `list`: a node that is desired as a learner has no promotion to wait for.
-  return lists.every((list) => selfIn(list)?.isVoter === true || selfIn(desired)?.isVoter === false);
+  const staysLearner = selfIn(desired)?.isVoter === false;
+  return staysLearner || lists.every((list) => selfIn(list)?.isVoter === true);
 }
 
 function isExactly({ id, incarnation }: Member, self: Self): boolean {

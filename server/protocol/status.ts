@@ -117,12 +117,6 @@ export interface GroupStatus {
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
 }
 
-/**
- * The `error` of a `Sample` if the node answers, but the client does not use it: the node's handshake lacks the cluster
- * identity, the random id that proves which cluster it belongs to.
- */
-export const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
-
 /** The state of a node's outbound connection to one peer. */
 export interface PeerStatus {
   readonly id: number;
@@ -163,14 +157,6 @@ export interface EtcdStatus {
   /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */
   readonly peerUrls: Readonly<Record<number, string>>;
 }
-
-/** Whether one of a node's groups holds the shard map of the store with this id. */
-export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): boolean {
-  return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
-}
-
-/** The reason that the health checks give for a node with a full disk. */
-export const DISK_IS_FULL = "the disk is full";
 
 /**
  * "freeing" means that the node is short of space and replaces its logs with snapshots, and "full" that this was not
@@ -303,87 +289,6 @@ export interface Slowness {
   readonly ms: number;
 }
 
-/** Returns a node's groups, including the system group where `groups` omits it. */
-export function allGroups(status: NodeStatus | null): Readonly<Record<string, GroupStatus>> {
-  return { ...status?.groups, ...(status?.system && { [USERS_GROUP]: status.system }) };
-}
-
-/** Returns a node's term in `group`, or 0 if it does not run that group. */
-export function termIn(status: NodeStatus, group: string): number {
-  return allGroups(status)[group]?.term ?? 0;
-}
-
-/** Returns the node that leads `group` in the highest term. A leader that is cut off may still claim an older one. */
-export function newestLeader(statuses: readonly NodeStatus[], group: string): NodeStatus | undefined {
-  const leaders = statuses.filter((status) => allGroups(status)[group]?.role === "leader");
-  return leaders.sort((a, b) => termIn(b, group) - termIn(a, group))[0];
-}
-
-/** Returns a copy of a status in which `change` has replaced each group, including an unlisted system group. */
-export function withGroups(status: NodeStatus, change: (name: string, group: GroupStatus) => GroupStatus): NodeStatus {
-  const groups = Object.fromEntries(Object.entries(status.groups).map(([name, group]) => [name, change(name, group)]));
-  return { ...status, groups, ...(status.system && { system: change(USERS_GROUP, status.system) }) };
-}
-
-/** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
-const HANG_TIMEOUT_MS = 5000;
-/** A write can take several syncs: it may wait for an earlier write, and then for a new log segment. */
-const MAX_SYNCS_PER_WRITE = 8;
-/** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
-const MIN_BYTES_PER_MS = 1000;
-
-/** Returns the reasons why a node cannot serve at the moment. The list is empty if it can. */
-export function notReady(status: NodeStatus): string[] {
-  const reasons: string[] = [];
-  if (status.isRemoved) return ["the node was removed from the cluster"];
-  if (status.filesGone !== undefined) return [status.filesGone];
-
-  if (status.isClosing) reasons.push("the node is closing");
-  if (status.isDamaged) {
-    reasons.push("the node has damaged files, and waits for a majority to replace it");
-  } else if (!status.isAdmitted) {
-    reasons.push("the node is waiting for its peers to admit it");
-  }
-  reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
-
-  // A system group that is not in `groups` is hidden from users, so its problem is reported only if there is no other.
-  const systemProblem = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
-  if (reasons.length === 0 && systemProblem !== null) return [systemProblem];
-
-  // An idle node may have no free space although none of its writes has failed. It is not ready either, because it may
-  // be unable to store its next vote.
-  return reasons.length === 0 && status.freeDiskBytes === 0 ? [DISK_IS_FULL] : reasons;
-}
-
-function problemOf(
-  name: string,
-  { failure, leader, role, disk, isCaughtUp, isRebuilding }: GroupStatus,
-): string | null {
-  if (failure !== null) return `group ${name} has stopped: ${failure}`;
-  if (isRebuilding) return `group ${name} has diverged from the majority, and is being rebuilt`;
-  if (leader === null) return `group ${name} knows no leader`;
-  if (disk?.health === "full") return `group ${name}: the disk is full`;
-  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes, disk.lastSyncMs)) {
-    return `group ${name}: the disk hangs`;
-  }
-  if (isCaughtUp !== false) return null;
-  return `group ${name} has not caught up with ${role === "leader" ? "its own commits" : "its leader"}`;
-}
-
-/** The time that even a slow disk needs at most for a write of this size, given the time of its last sync. */
-export function diskHangTimeoutMs(bytes = 0, lastSyncMs = 0): number {
-  // A sync that took `HANG_TIMEOUT_MS` or more was a hang itself, so it does not extend the timeout.
-  const slowMs = lastSyncMs < HANG_TIMEOUT_MS ? MAX_SYNCS_PER_WRITE * lastSyncMs : 0;
-  return Math.max(HANG_TIMEOUT_MS, slowMs) + bytes / MIN_BYTES_PER_MS;
-}
-
-/** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */
-export function notHealthy(status: NodeStatus): string[] {
-  return Object.entries(allGroups(status))
-    .filter(([, group]) => group.failure !== null)
-    .map(([name, group]) => `group ${name} has stopped: ${group.failure}`);
-}
-
 /** One node's status, or the reason why it did not reply. */
 export type Sample =
   | { readonly id: number; readonly address: string; readonly status: NodeStatus; readonly error: null }
@@ -425,7 +330,106 @@ export type MemberStateName =
   | "displaced";
 
 /**
+ * The `error` of a `Sample` if the node answers, but the client does not use it: the node's handshake lacks the cluster
+ * identity, the random id that proves which cluster it belongs to.
+ */
+export const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
+
+/**
  * The warning of the status and backup commands if files were deleted under running nodes (`filesGone`), and no
  * majority is known to have the data on disk. It comes before any other advice, because a restart could lose the data.
  */
 export const LAST_COPY = "memory may be the last copy of the data, because files are gone: keep every node running";
+
+// Look-ups in a status.
+
+/** Whether one of a node's groups holds the shard map of the store with this id. */
+export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): boolean {
+  return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
+}
+
+/** Returns a node's groups, including the system group where `groups` omits it. */
+export function allGroups(status: NodeStatus | null): Readonly<Record<string, GroupStatus>> {
+  return { ...status?.groups, ...(status?.system && { [USERS_GROUP]: status.system }) };
+}
+
+/** Returns a node's term in `group`, or 0 if it does not run that group. */
+export function termIn(status: NodeStatus, group: string): number {
+  return allGroups(status)[group]?.term ?? 0;
+}
+
+/** Returns the node that leads `group` in the highest term. A leader that is cut off may still claim an older one. */
+export function newestLeader(statuses: readonly NodeStatus[], group: string): NodeStatus | undefined {
+  const leaders = statuses.filter((status) => allGroups(status)[group]?.role === "leader");
+  return leaders.sort((a, b) => termIn(b, group) - termIn(a, group))[0];
+}
+
+/** Returns a copy of a status in which `change` has replaced each group, including an unlisted system group. */
+export function withGroups(status: NodeStatus, change: (name: string, group: GroupStatus) => GroupStatus): NodeStatus {
+  const groups = Object.fromEntries(Object.entries(status.groups).map(([name, group]) => [name, change(name, group)]));
+  return { ...status, groups, ...(status.system && { system: change(USERS_GROUP, status.system) }) };
+}
+
+// The health checks.
+
+/** The reason that the health checks give for a node with a full disk. */
+export const DISK_IS_FULL = "the disk is full";
+
+/** Returns the reasons why a node cannot serve at the moment. The list is empty if it can. */
+export function notReady(status: NodeStatus): string[] {
+  const reasons: string[] = [];
+  if (status.isRemoved) return ["the node was removed from the cluster"];
+  if (status.filesGone !== undefined) return [status.filesGone];
+
+  if (status.isClosing) reasons.push("the node is closing");
+  if (status.isDamaged) {
+    reasons.push("the node has damaged files, and waits for a majority to replace it");
+  } else if (!status.isAdmitted) {
+    reasons.push("the node is waiting for its peers to admit it");
+  }
+  reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
+
+  // A system group that is not in `groups` is hidden from users, so its problem is reported only if there is no other.
+  const systemProblem = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
+  if (reasons.length === 0 && systemProblem !== null) return [systemProblem];
+
+  // An idle node may have no free space although none of its writes has failed. It is not ready either, because it may
+  // be unable to store its next vote.
+  return reasons.length === 0 && status.freeDiskBytes === 0 ? [DISK_IS_FULL] : reasons;
+}
+
+function problemOf(
+  name: string,
+  { failure, leader, role, disk, isCaughtUp, isRebuilding }: GroupStatus,
+): string | null {
+  if (failure !== null) return `group ${name} has stopped: ${failure}`;
+  if (isRebuilding) return `group ${name} has diverged from the majority, and is being rebuilt`;
+  if (leader === null) return `group ${name} knows no leader`;
+  if (disk?.health === "full") return `group ${name}: the disk is full`;
+  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes, disk.lastSyncMs)) {
+    return `group ${name}: the disk hangs`;
+  }
+  if (isCaughtUp !== false) return null;
+  return `group ${name} has not caught up with ${role === "leader" ? "its own commits" : "its leader"}`;
+}
+
+/** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
+const HANG_TIMEOUT_MS = 5000;
+/** A write can take several syncs: it may wait for an earlier write, and then for a new log segment. */
+const MAX_SYNCS_PER_WRITE = 8;
+/** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
+const MIN_BYTES_PER_MS = 1000;
+
+/** The time that even a slow disk needs at most for a write of this size, given the time of its last sync. */
+export function diskHangTimeoutMs(bytes = 0, lastSyncMs = 0): number {
+  // A sync that took `HANG_TIMEOUT_MS` or more was a hang itself, so it does not extend the timeout.
+  const slowMs = lastSyncMs < HANG_TIMEOUT_MS ? MAX_SYNCS_PER_WRITE * lastSyncMs : 0;
+  return Math.max(HANG_TIMEOUT_MS, slowMs) + bytes / MIN_BYTES_PER_MS;
+}
+
+/** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */
+export function notHealthy(status: NodeStatus): string[] {
+  return Object.entries(allGroups(status))
+    .filter(([, group]) => group.failure !== null)
+    .map(([name, group]) => `group ${name} has stopped: ${group.failure}`);
+}

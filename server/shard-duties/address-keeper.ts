@@ -2,9 +2,8 @@
 // its addresses and its cluster's identity. This task updates both, and then sends the group an acknowledgement, which
 // the group awaits before it promotes a new member to a voter (../membership/announcements.ts).
 //
-// A cluster's identity is its random id. The keeper has a `GroupConnection` to each group. The connection's `group` is
-// the map's entry, and its `discovery` has what the group's nodes report: their identity (`home.identity`) and their
-// members (`listed`). Both are null until a node has reported them.
+// A cluster's identity is its random id. The keeper has a `GroupConnection` to each group, and compares the map's entry
+// (`connection.group`) with what the group's nodes report (`connection.discovery`).
 
 import { ignoreExpected, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
@@ -83,24 +82,26 @@ export class AddressKeeper {
     const state = await controller.state(limits);
     this.#syncConnections(state);
 
-    // A group is acknowledged only once the map has its identity.
+    // Record the identity of each group that has none in the map. Only the other groups get an acknowledgement.
     const connections = [...this.#connections.values()];
     for (const connection of connections) {
-      const isIdentified = connection.group.clusterIdentity !== undefined;
-      this.#inBackground(connection, () =>
-        isIdentified ? this.#acknowledge(connection, state) : this.#recordIdentity(connection, state, limits),
-      );
+      if (connection.group.clusterIdentity === undefined) {
+        this.#inBackground(connection, () => this.#recordIdentity(connection, state, limits));
+      } else {
+        this.#inBackground(connection, () => this.#acknowledge(connection, state));
+      }
     }
 
-    const moved = await Promise.all(connections.map((connection) => this.#findNewAddresses(connection, limits)));
-    await this.#storeAddresses(state, moved.flat(), limits);
+    const found = await Promise.all(connections.map((connection) => this.#findNewAddresses(connection, limits)));
+    await this.#storeAddresses(state, found.flat(), limits);
   }
 
   /** Stores in the map the identity of a group that has joined without one. */
   async #recordIdentity(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {
     const { keepsIdentities, logger, routes } = this.#options;
     const { group, discovery } = connection;
-    if (discovery.home.identity === null || !keepsIdentities()) return;
+    const hasShownIdentity = discovery.home.identity !== null;
+    if (!hasShownIdentity || !keepsIdentities()) return;
 
     // The result is undefined while the group's cluster version still allows a release that has no identities.
     const clusterIdentity = await connection.lastingIdentity(READ_TIMEOUT_MS);
@@ -118,18 +119,19 @@ export class AddressKeeper {
    */
   async #acknowledge(connection: GroupConnection, state: ShardMapState): Promise<void> {
     const summary = summaryOf(connection);
-    if (connection.discovery.listed === null || this.#acknowledged.get(connection) === summary) return;
+    const hasListedMembers = connection.discovery.listed !== null;
+    if (!hasListedMembers || this.#acknowledged.get(connection) === summary) return;
 
     const { servers } = connection.group;
     const isLogged = await connection.sendReceipt(state, servers, WRITE_DEADLINE.timeoutMs).catch(ignoreExpected);
     if (isLogged) {
       this.#acknowledged.set(connection, summary);
     } else if (isReachable(connection)) {
-      // Sleep before the retry. The condition never holds, so only the time or closing the connection ends the wait.
-      await connection.discovery.until(() => false, RETRY_MS);
+      await sleepUnlessClosed(connection, RETRY_MS);
     }
 
-    // The members may have changed during the call. The return of a group that is down wakes the keeper by itself.
+    // Run another update, because the call may have failed, or the members may have changed during it. A group that is
+    // down needs none: its connection starts an update when it is reachable again.
     if (isReachable(connection)) this.#onChange();
   }
 
@@ -141,29 +143,30 @@ export class AddressKeeper {
 
     // Without an identity, the connection may have reached another cluster that has taken over an address. So run the
     // check for joining groups, as a dry run. It fails for a cluster that is enrolled in another store or under another
-    // name, and `member` is null for a cluster that is enrolled in none.
+    // name. So if it reports any enrolment (`member`), that is the right one.
     const controller = this.#options.routes.controller();
     const report = await controller
       .admit(group, { ...limits, timeoutMs: READ_TIMEOUT_MS, dryRun: true })
       .catch(ignoreExpected);
-    return report?.member ? [group] : [];
+    const isSameGroup = Boolean(report?.member);
+    return isSameGroup ? [group] : [];
   }
 
-  async #storeAddresses(state: ShardMapState, moved: readonly ShardGroup[], limits: CallOptions): Promise<void> {
+  async #storeAddresses(state: ShardMapState, updates: readonly ShardGroup[], limits: CallOptions): Promise<void> {
     const { logger, routes } = this.#options;
     const controller = routes.controller();
     const { config } = state;
 
     // A group that is leaving is no longer in the configuration, but still has shards. Its addresses are stored with
     // those shards.
-    for (const group of moved) {
+    for (const group of updates) {
       if (config.groups.some(({ name }) => name === group.name)) continue;
       await controller.readdress(state, group, limits);
       this.#isStale = true;
     }
 
     // The addresses of all other groups go into a new configuration.
-    const groups = readdressed(config.groups, moved);
+    const groups = readdressed(config.groups, updates);
     const changed = groups.filter(({ servers }, i) => String(servers) !== String(config.groups[i]?.servers));
     if (changed.length === 0) return;
     const isStored = await controller.propose({ ...config, number: config.number + 1, groups }, limits);
@@ -204,14 +207,20 @@ export class AddressKeeper {
       if (this.#connections.has(group.name)) continue;
       const connection = this.#options.routes.open(group);
       this.#connections.set(group.name, connection);
-      const summary = (): string => `${isReachable(connection)} ${summaryOf(connection)}`;
-      let lastSummary = summary();
-      connection.discovery.onChange(() => {
-        // The left side is read first, so this compares the old summary with the new one, and keeps the new one.
-        const hasChanged = lastSummary !== (lastSummary = summary());
-        if (hasChanged) this.#onChange();
-      });
+      this.#watch(connection);
     }
+  }
+
+  /** Starts an update whenever a group's summary changes, and when the group goes down or comes back. */
+  #watch(connection: GroupConnection): void {
+    const describe = (): string => `${isReachable(connection)} ${summaryOf(connection)}`;
+    let last = describe();
+    connection.discovery.onChange(() => {
+      const current = describe();
+      if (current === last) return;
+      last = current;
+      this.#onChange();
+    });
   }
 
   #onChange(): void {
@@ -219,15 +228,23 @@ export class AddressKeeper {
     this.#wake?.();
   }
 
+  /** Waits for `POLL_MS`, or until `#onChange` is called. */
   async #pause(): Promise<void> {
-    const woken = new Promise<void>((resolve) => (this.#wake = resolve));
-    const timer = this.#options.clock.setTimeout(this.#wake as () => void, POLL_MS);
+    const { clock } = this.#options;
+    const woken = new Promise<void>((resolve) => {
+      this.#wake = resolve;
+    });
+    const timer = clock.setTimeout(() => this.#wake?.(), POLL_MS);
     await woken;
-    this.#options.clock.clearTimeout(timer);
+    clock.clearTimeout(timer);
   }
 }
 
 const isReachable = ({ discovery }: GroupConnection): boolean => discovery.links.some(({ isUsable }) => isUsable);
+
+/** Sleeps by waiting for a condition that never holds. Closing the connection ends such a wait early. */
+const sleepUnlessClosed = ({ discovery }: GroupConnection, ms: number): Promise<void> =>
+  discovery.until(() => false, ms);
 
 /** Returns a text that changes whenever the map or the group may have to be told something. */
 function summaryOf(connection: GroupConnection): string {
@@ -237,27 +254,32 @@ function summaryOf(connection: GroupConnection): string {
 }
 
 /**
- * Returns the groups of a configuration with the addresses in `moved`. Two shard groups may not share an address,
+ * Returns the groups of a configuration with the addresses in `updates`. Two shard groups may not share an address,
  * unless they are different key/value groups there. But a group that is down still lists the machines that it has given
  * up. It loses such an address to the group that now uses it, unless it would be left with none.
  */
-function readdressed(groups: readonly ShardGroup[], moved: readonly ShardGroup[]): ShardGroup[] {
+function readdressed(groups: readonly ShardGroup[], updates: readonly ShardGroup[]): ShardGroup[] {
   const result = new Map(groups.map((group) => [group.name, group]));
-  for (const { name, servers: wanted, group: kvGroupName = DEFAULT_GROUP } of moved) {
+  for (const { name, servers: wanted, group: kvGroupName = DEFAULT_GROUP } of updates) {
     const old = result.get(name);
     if (old === undefined) continue;
 
     let servers = wanted;
     for (const other of result.values()) {
       if (other === old || (other.group ?? DEFAULT_GROUP) !== kvGroupName) continue;
-      const keptByOther = other.servers.filter((address) => !servers.includes(address));
+      const keptByOther = without(other.servers, servers);
       if (keptByOther.length > 0) {
+        // The other group gives up the addresses that both have, if there are any.
         result.set(other.name, { ...other, servers: keptByOther });
       } else {
-        servers = servers.filter((address) => !other.servers.includes(address));
+        // The other group would have no address left, so this group does without them.
+        servers = without(servers, other.servers);
       }
     }
     if (servers.length > 0) result.set(name, { ...old, servers });
   }
   return [...result.values()];
 }
+
+const without = (addresses: readonly string[], removed: readonly string[]): string[] =>
+  addresses.filter((address) => !removed.includes(address));

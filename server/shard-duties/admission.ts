@@ -18,7 +18,7 @@ import {
 import { DEFAULT_USER, RefusedError } from "../../transport/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";
-import { holdsMapOf } from "../protocol/status.js";
+import { holdsMapOf, type GroupStatus, type NodeStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { alignRemoved, isSameUser, removeUser, setUser, type UserTable } from "../users/users.js";
 import { refusalBy } from "../shards/group-connection.js";
@@ -34,8 +34,8 @@ export interface AdmissionContext {
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
   readonly users: (() => Promise<UserTable>) | null;
   /**
-   * The nodes' old signing keys, encrypted. A user's client authenticates the nodes by the key from the time when the
-   * user was added, so a cluster that gets the users needs these keys too (retired-keys.ts).
+   * The keys from the nodes' earlier secrets, encrypted. Older users can log in only with them, so they are copied
+   * along with the users. `UsersOverview` in ../protocol/admin.ts explains why.
    */
   readonly retiredKeys: readonly Uint8Array[];
   /** Whether the map records the identity of each group's cluster, which is a random id. */
@@ -84,45 +84,55 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     // All further steps must reach that same cluster, so pin the group to its identity. A cluster whose version is too
     // old has none.
     const clusterIdentity = await connection.lastingIdentity(STEP_MS);
-    const pinned = clusterIdentity === undefined ? given : { ...given, clusterIdentity };
-    const report = await controller.admit(pinned, { ...limits, dryRun: true });
+    const withIdentity = clusterIdentity === undefined ? given : { ...given, clusterIdentity };
+    const report = await controller.admit(withIdentity, { ...limits, dryRun: true });
     checkShards(state, given, report);
     const users = await readUsers(context, client, state.store.id);
     // `member` is null if the group is not enrolled in a store yet.
     if (report.member === null) checkUsers(given, users);
 
     // The caller gets the group with the addresses that the map should store, which may be more than the given ones.
-    const group = { ...given, servers: connection.currentServers() };
+    const servers = connection.currentServers();
+    const group = { ...given, servers };
     if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
 
     // 2. Enroll the group, and give it the keys that the users need.
     const writing = { signal, timeoutMs: WRITE_MS };
-    await controller.admit(pinned, writing);
+    await controller.admit(withIdentity, writing);
     if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, WRITE_MS);
 
     // 3. Record the cluster's identity in the map, if the map keeps identities. That fails if the map has changed.
-    const isIdentified =
-      !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...pinned, ...group }, writing));
+    let isIdentified = true;
+    if (context.keepsIdentities) {
+      isIdentified = await identifyAdmitted(controller, state, { ...withIdentity, ...group }, writing);
+    }
 
     // 4. Tell the group which of its addresses the map has, so that its changes of members wait for the map even before
     // it has a shard. This needs an identity. Once the map has the group, the map's leader sends these receipts.
-    const isFollowed =
-      !context.keepsIdentities ||
-      clusterIdentity === undefined ||
-      groupsOf(state).has(given.name) ||
-      (await connection.sendReceipt(state, group.servers, WRITE_MS));
+    const needsReceipt = context.keepsIdentities && clusterIdentity !== undefined && !groupsOf(state).has(given.name);
+    let lacksReceipt = false;
+    if (needsReceipt) lacksReceipt = !(await connection.sendReceipt(state, servers, WRITE_MS));
 
-    // 5. Copy the users. `copyUsers` returns true if they differed, and then the next request must compare them again.
-    return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified && isFollowed };
+    // 5. Copy the users. If they differed, the next request must compare them again.
+    const usersDiffered = await copyUsers(client, users, context.clock);
+    return { group, isComplete: isIdentified && !lacksReceipt && !usersDiffered };
   } catch (error) {
-    // `refusalBy` adds the group and a remedy to a refusal. A message that begins with "group " has them already.
-    if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
-    if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;
-    const advice = "start a majority of its nodes, and give addresses that the nodes of this cluster can reach";
-    throw new UnavailableError(`${placeOf(given)} does not reply (${error.message}); ${advice}`);
+    throw withRemedy(error, given);
   } finally {
     await Promise.all([client.close(), connection.close()]);
   }
+}
+
+/** Adds the group and a remedy to the error of a cluster that refuses this node, or does not reply. */
+function withRemedy(error: unknown, given: ShardGroup): unknown {
+  if (error instanceof RefusedError) {
+    // A refusal that comes from a `GroupConnection` has been through `refusalBy` already.
+    const hasRemedy = error.message.startsWith("group ");
+    return hasRemedy ? error : refusalBy(given, error);
+  }
+  if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) return error;
+  const advice = "start a majority of its nodes, and give addresses that the nodes of this cluster can reach";
+  return new UnavailableError(`${placeOf(given)} does not reply (${error.message}); ${advice}`);
 }
 
 /** Checks that the cluster has the key/value group, and that the group's log takes the commands for shards. */
@@ -135,14 +145,10 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
   let hasLeader = false;
   const isReady = await poll(clock, { intervalMs: POLL_MS, timeoutMs: STEP_MS }, async () => {
     const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
-    // Collect the group's replicas. `hasOwn` keeps a name like "constructor" from matching an inherited property.
-    const replicas = statuses.flatMap((status) =>
-      Object.hasOwn(status.groups, name) ? (status.groups[name] ?? []) : [],
-    );
-    if (statuses.length > 0 && !replicas.some(({ kind }) => kind === "kv")) {
-      const kvGroupNames = Object.entries(statuses[0]?.groups ?? {}).flatMap(([each, { kind }]) =>
-        kind === "kv" ? each : [],
-      );
+    const replicas = statuses.flatMap((status) => replicaOf(status, name) ?? []);
+    const [anyStatus] = statuses;
+    if (anyStatus !== undefined && !replicas.some(({ kind }) => kind === "kv")) {
+      const kvGroupNames = Object.keys(anyStatus.groups).filter((each) => anyStatus.groups[each]?.kind === "kv");
       const what = `the cluster at ${given.servers.join(",")} has no key/value group ${JSON.stringify(name)}`;
       throw new InvalidArgumentError(`${what}; it has ${kvGroupNames.join(", ") || "none"}`);
     }
@@ -157,6 +163,11 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
   if (isReady) return;
   if (!hasLeader) throw new UnavailableError("it has no leader");
   throw tooOld("start all its nodes, so that it can raise its version");
+}
+
+/** Returns a node's replica of a group. A name like "constructor" must not match an inherited property. */
+function replicaOf({ groups }: NodeStatus, name: string): GroupStatus | undefined {
+  return Object.hasOwn(groups, name) ? groups[name] : undefined;
 }
 
 /**
@@ -196,9 +207,9 @@ function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
 export async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
   const theirsByName = new Map(theirs.users.map((user) => [user.name, user]));
   const changed = own.users.filter((user) => !isSameUser(user, theirsByName.get(user.name)));
-  // After this loop, the map has only the users that the store lacks. Those are removed.
-  for (const { name } of own.users) theirsByName.delete(name);
-  const commands = [...Array.from(theirsByName.keys(), removeUser), ...changed.map(setUser)];
+  const ownNames = new Set(own.users.map(({ name }) => name));
+  const surplusNames = [...theirsByName.keys()].filter((name) => !ownNames.has(name));
+  const commands = [...surplusNames.map(removeUser), ...changed.map(setUser)];
 
   // A cluster also keeps tombstones: the names of its removed users. The commands above miss the tombstone of a user
   // who was added and removed while the cluster was away, or before it joined.

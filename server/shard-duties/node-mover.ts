@@ -61,8 +61,8 @@ export class NodeMover {
   /** After `ms`, starts or stops the mover, whichever is due by then. */
   #startOrStopAfter(ms: number): void {
     const { clock, signal } = this.#options;
-    // Nothing is due if the mover is wanted and running, or unwanted and stopped.
-    if (signal.aborted || this.#isWanted === (this.#running !== undefined)) return;
+    const isRunning = this.#running !== undefined;
+    if (signal.aborted || isRunning === this.#isWanted) return;
 
     this.#timer ??= clock.setTimeout(() => {
       this.#timer = undefined;
@@ -120,6 +120,7 @@ export class NodeMover {
 
     // Run the mover and the other two keepers. If one fails, all stop, and start again later.
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
+    // The controller's method that runs the mover has a symbol as its key, which keeps it out of the public API.
     const moving = routes().controller()[Internal.runMover]({ signal, onEvent, onState });
     Promise.all([moving, addressKeeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
       if (signal.aborted) return;

@@ -23,8 +23,8 @@ export interface UserKeeperOptions {
   /** Returns the users of the map's cluster, with a linearizable read. */
   readonly users: () => Promise<UserTable>;
   /**
-   * Returns the nodes' old signing keys, encrypted. A user's client authenticates the nodes by the key from the time
-   * when the user was added, so every cluster with these users needs the keys too (retired-keys.ts).
+   * Returns the keys from the nodes' earlier secrets, encrypted. Older users can log in only with them, so they are
+   * copied along with the users. `UsersOverview` in ../protocol/admin.ts explains why.
    */
   readonly retiredKeys: () => readonly Uint8Array[];
   /** Returns the indexes of this node's log of the users, which show whether a change is in flight. */
@@ -64,7 +64,8 @@ export class UserKeeper {
 
   /** Runs until `signal` is aborted, and then closes its connections. */
   async run(signal: AbortSignal): Promise<void> {
-    onAbort(signal, () => this.#keepClientsOnlyFor([]));
+    const closeAllClients = (): void => this.#keepClientsOnlyFor([]);
+    onAbort(signal, closeAllClients);
     await poll(this.#options.clock, { intervalMs: POLL_MS, signal }, () => this.#update(signal).catch(ignoreExpected));
   }
 
@@ -77,31 +78,46 @@ export class UserKeeper {
   }
 
   async #reconcile(group: ShardGroup, store: string): Promise<void> {
-    const { clock, logger, retiredKeys, users, usersLog } = this.#options;
+    const { clock, logger, retiredKeys, users } = this.#options;
     const followed = this.#followed.get(JSON.stringify(group)) as Followed;
     const theirs = await followed.client.users.read(CALL_TIMEOUT_MS);
     const { status } = theirs;
-    if (holdsMapOf(status, store) || !servesOnly(store, group, status)) return;
+    // The cluster with the map is the source of the users, and needs no copy.
+    if (holdsMapOf(status, store)) return;
+    if (!servesOnly(store, group, status)) return;
 
     const own = await users();
     const bothTables = JSON.stringify([own, theirs.users, theirs.removed]);
 
-    // An operator's change reaches the clusters one after another, so a difference counts only if it lasts. While no
-    // cluster has recently been writing users, it is enough that the previous comparison saw the same tables. Otherwise
-    // they must stay the same for `MAX_CHANGE_MS`.
+    // An operator's change reaches the clusters one after another, so a difference counts only if it lasts.
     const now = clock.now();
-    if (isWriting(usersLog()) || isWriting(allGroups(status)[USERS_GROUP])) this.#writingAtMs = now;
+    this.#noteWrites(status, now);
     if (followed.lastSeen?.text !== bothTables) followed.lastSeen = { text: bothTables, sinceMs: now };
-    const isQuiet = now - this.#writingAtMs > 2 * POLL_MS;
-    const isLasting = now - followed.lastSeen.sinceMs > (isQuiet ? 0 : MAX_CHANGE_MS);
-    if (isLasting && (await copyUsers(followed.client, { own, theirs }, clock))) {
-      logger.info({ audit: true, shardGroup: group.name }, `group ${group.name} has got the users of the store`);
+    const unchangedForMs = now - followed.lastSeen.sinceMs;
+    if (unchangedForMs > this.#graceMs(now)) {
+      const wasCopied = await copyUsers(followed.client, { own, theirs }, clock);
+      const fields = { audit: true, shardGroup: group.name };
+      if (wasCopied) logger.info(fields, `group ${group.name} has got the users of the store`);
     }
 
-    // Copy the old signing keys that the group lacks. Only users need them, so skip that if the store has no users.
-    const known = theirs.overview?.retiredKeys ?? [];
-    const missing = retiredKeys().filter((record) => !known.some((each) => Buffer.compare(each, record) === 0));
+    // Copy the retired keys that the group lacks. Only users need them, so skip that if the store has no users.
+    const theirKeys = theirs.overview?.retiredKeys ?? [];
+    const missing = retiredKeys().filter((record) => !theirKeys.some((each) => Buffer.compare(each, record) === 0));
     if (own.users.length > 0) await followed.client.users.addRetiredKeys(missing, CALL_TIMEOUT_MS);
+  }
+
+  /** Notes the time if a change of users is in flight in this cluster, or on the node with this status. */
+  #noteWrites(status: NodeStatus, nowMs: number): void {
+    if (isWriting(this.#options.usersLog()) || isWriting(allGroups(status)[USERS_GROUP])) this.#writingAtMs = nowMs;
+  }
+
+  /**
+   * Returns the time that a difference must outlast before it is repaired. If no cluster has been writing users lately,
+   * that is 0, so it is enough that the previous comparison saw the same difference.
+   */
+  #graceMs(nowMs: number): number {
+    const isQuiet = nowMs - this.#writingAtMs > 2 * POLL_MS;
+    return isQuiet ? 0 : MAX_CHANGE_MS;
   }
 
   /** Opens a client for each of these groups that has none, and closes all other clients. */

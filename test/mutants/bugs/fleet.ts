@@ -109,7 +109,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-refill-ignores-backup",
     bug: "lost shards begin empty although the operator has given a backup",
-    edits: [["server/shards/abandon.ts", "saved: saved?.read", "saved: undefined"]],
+    edits: [["server/shards/abandon.ts", "saved: backup?.read", "saved: undefined"]],
     scenario: "fleet",
     steps: ["abandonGroup"],
     sweep: 60,

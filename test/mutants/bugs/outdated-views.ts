@@ -5,7 +5,7 @@ export const outdatedViewMutants: readonly Mutant[] = [
   {
     name: "unreached-member-ignored",
     bug: "a client gives up at a reused address, although a listed member has not refused it",
-    edits: [["server/client/discovery.ts", '!== "cluster")) return null;', '!== "cluster")) return refusal;']],
+    edits: [["server/client/discovery.ts", "(isOtherCluster)) return null;", "(isOtherCluster)) return refusal;"]],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {
