@@ -390,7 +390,8 @@ async function* fileBytes(file: string, signal: AbortSignal | undefined): AsyncG
 
 /**
  * Adds the advice to repeat the command to an error that has interrupted the call after the fence. BUSY gets no such
- * advice, because it means that a later command has taken over, and is finishing the work.
+ * advice, because it means that a later command has taken over, and is finishing the work. A node's admin calls can be
+ * BUSY for other reasons, but the command makes them all before the fence.
  */
 export function withRepeatAdvice(error: unknown, name: string): unknown {
   if (!(error instanceof KvraftError) || error.code === "BUSY") return error;

@@ -3,6 +3,7 @@
 import { describe, expect, test, vi } from "vitest";
 
 import type { KvClient } from "../../../../server/index.js";
+import { Access } from "../../../../server/users/access.js";
 import { ShardController } from "../../../../shards/controller.js";
 import { Groups } from "../../../../shards/mover/groups.js";
 import { InstallAt, ShardKind } from "../../../../shards/protocol.js";
@@ -246,6 +247,33 @@ test("a command that is killed after any of its requests can be repeated, also i
     })();
   }
 });
+
+test(
+  "a node whose users fall behind after the fence is not BUSY, so the operator is told to repeat the command",
+  lossStory(async (nodes, client) => {
+    const secret = await client.users.set("ops", { role: "operator" });
+    const operator = operatorOf(nodes, EPOCH_MS, { secret });
+    await nodes.stop(WEST);
+
+    // The command's check that the group is lost passes through the `Access` of the map's node.
+    using operate = vi.spyOn(Access.prototype, "operate");
+    let catchUp = (): void => {};
+    const onProgress = ({ done }: { done: number }): void => {
+      if (done > 0) return;
+      const { users } = operate.mock.contexts[0] as Access;
+      const isCurrent = vi.spyOn(users, "isCurrent").mockReturnValue(false);
+      catchUp = () => isCurrent.mockRestore();
+    };
+    const interrupted = operator.shards.leave("west", { ...ABANDON, onProgress, timeoutMs: 30_000 });
+    await expect(interrupted).rejects.toMatchObject(failure("TIMEOUT", /until you repeat the command/));
+    // An admin call is what such a node refuses with BUSY. The command makes none after the fence.
+    await expect(operator.users.list()).rejects.toMatchObject({ code: "BUSY" });
+
+    catchUp();
+    await operator.shards.leave("west", ABANDON);
+    expect(await valuesOf(client)).toEqual(["", "", "old", "old"]);
+  }),
+);
 
 test(
   "two commands at once leave each shard with one owner",
