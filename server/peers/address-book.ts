@@ -44,9 +44,9 @@ export class AddressBook {
     return this.#configured.find((node) => node.id === id) ?? this.#hints.get(id);
   }
 
-  /** Returns the newest hint for node `id`. That is usually the address that it announced when it last connected. */
+  /** Returns the address that node `id` announced when it last connected, or else a hint. */
   callerAddressOf(id: number): NodeAddress | undefined {
-    return this.#hints.get(id);
+    return this.#announced.get(id) ?? this.#hints.get(id);
   }
 
   /** Returns the listed, configured, hinted and announced addresses. There may be duplicates. */

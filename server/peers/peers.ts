@@ -287,6 +287,7 @@ export class Peers {
 
   /** Like `endOf`, but leads to the node that has last called under `id`, whatever the lists say. */
   callerEndOf(id: number, group: string): ClientEnd {
+    // Each call makes its own end, because an announced address can change without a new version of the address book.
     const end = (): ClientEnd => this.#cachingEnd(id, () => this.#addresses.callerAddressOf(id), group);
     return { call: (method, args, hint) => end().call(method, args, hint) };
   }

@@ -1,9 +1,14 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+
+import { addressText } from "../../../../server/config/address-text.js";
+import { NODE_GROUP } from "../../../../server/config/settings.js";
 
 import { writeRestoredIdentity } from "../../../../server/identity/restored-identity.js";
 import type { Logger } from "../../../../server/index.js";
+import { Peers } from "../../../../server/peers/peers.js";
+import { JOINING_SERVICE } from "../../../../server/protocol/standing.js";
 import { CLUSTER_VERSION } from "../../../../service/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
@@ -95,6 +100,21 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       { settings },
     ),
   );
+});
+
+test("the endpoint to a caller keeps its announced address, although a peer reports an outdated one later", async () => {
+  using follow = vi.spyOn(Peers.prototype, "follow");
+  await story(async (cluster) => {
+    const peers = (follow.mock.contexts as Peers[]).find(({ myid }) => myid === 1)!;
+    const toCaller = peers.callerEndOf(2, NODE_GROUP);
+    const standing = () => toCaller.call(`${JOINING_SERVICE}.Standing`, []);
+    const ofNode2 = { address: addressText(cluster.addressOf(2)) };
+    expect(await standing()).toMatchObject(ofNode2);
+
+    // A node that polls its peers ends with such a hint for each member that they list. Machine 4 is switched off.
+    peers.hint({ id: 2, address: addressText(cluster.addressOf(4)) });
+    expect(await standing()).toMatchObject(ofNode2);
+  })();
 });
 
 test("nodes that join never begin a cluster, nor help another node to", () =>
