@@ -124,7 +124,7 @@ export class SigningKeys {
     // the same sealing key as the current one is not retired.
     const sealingKeys = this.secrets.map(sealingKeyOf);
     const currentKey = sealingKeys[0] as Buffer;
-    const previousSecrets = this.secrets.filter((secret) => !sealingKeyOf(secret).equals(currentKey));
+    const previousSecrets = this.secrets.filter((_, i) => !currentKey.equals(sealingKeys[i] as Buffer));
     const storedPairs = openAll(this.sealed, sealingKeys).flatMap(([, pairs]) => pairs);
     this.#retiredSeedsByKey = seedsByKey([...previousSecrets.flatMap(pairsOf), ...storedPairs]);
     return this.#retiredSeedsByKey;

@@ -275,6 +275,7 @@ export class Channel {
 
   /** Resumes the keep-alive. The immediate ping shows within one interval whether the server has died meanwhile. */
   #wake(): void {
+    if (this.isClosed) return;
     this.#state = "active";
     this.#clock.clearTimeout(this.#checkTimer as TimerHandle);
     this.#hasReceived = false;
