@@ -294,8 +294,8 @@ export class Identity {
   witnessOf(group: string): LogWitness {
     const note = (newest: number, salt?: number): Promise<void> => {
       this.#newestLogs[group] = newest;
-      // A file of an earlier release has no salt. `undefined` then overrides the previous file's salt in `#recordLogs`,
-      // and JSON leaves the entry out, so node.json holds only numbers.
+      // The storage always passes a salt, but `LogWitness` makes it optional. `undefined` would override the previous
+      // file's salt in `#recordLogs`, and JSON would leave the entry out, so node.json holds only numbers.
       this.#salts[group] = salt as number;
       // A log that replaces a lost one reuses the numbers of its files, so the old end must not apply to it.
       delete this.#ends[group];

@@ -90,7 +90,8 @@ function mountOf(directory: string): Mount {
  *           ^^^   ^^^^^^^^^                       ^^^^
  *        device   mount point                     type
  *
- * A field is `[^ ]+` and not `\S+`, because a path may hold Unicode spaces, which the kernel does not escape.
+ * The pattern avoids `\S` and `.`, because a path may hold Unicode spaces and line separators, which the kernel does
+ * not escape.
  */
 const MOUNTINFO_LINE = /^\d+ \d+ ([^ ]+) [^ ]+ ([^ ]+) (?:[^ ]+ )+?- ([^ ]+)/;
 

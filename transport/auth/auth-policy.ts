@@ -46,7 +46,7 @@ export interface Users {
    * Whether a user of this name has been removed, and not added again. Its certificates are refused. Default: false.
    */
   isRemoved?(name: string): boolean;
-  /** Returns false while `find` may be stale. A caller that is refused meanwhile is told to retry. Default: true. */
+  /** Returns false while `find` may be stale. A caller that this list refuses is then told to retry. Default: true. */
   isCurrent?(): boolean;
   /**
    * @internal Whether `isCurrent` has been true at some time since the node started. Until then, a stale list admits
