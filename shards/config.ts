@@ -19,8 +19,8 @@ export interface ShardGroup {
   /** The addresses of the group's servers. One that answers is enough. */
   readonly servers: readonly string[];
   /**
-   * A cluster can run several replicated groups at the same addresses. This is the cluster's own name for the one that
-   * holds the shards, whereas `name` is the sharded store's name for it. Default: "kv".
+   * Which replicated group at those addresses holds the shards, because one cluster can run several. For example,
+   * `{ name: "east", servers, group: "kv" }` is the cluster's group "kv", which the store calls "east". Default: "kv".
    */
   readonly group?: string;
   /** The `clusterId` setting of the group's cluster, if it differs from that of the cluster with the shard map. */
@@ -36,7 +36,7 @@ export interface ShardGroup {
 /** A numbered assignment of shards to groups. It is a goal: the mover brings each shard to its group. */
 export interface ShardConfig {
   readonly number: number;
-  /** The name of each shard's group. Null leaves a shard where it is, if it exists. */
+  /** The name of each shard's group. With null, a shard stays where it is, and a new shard is not created yet. */
   readonly shards: readonly (string | null)[];
   readonly groups: readonly ShardGroup[];
 }
@@ -65,7 +65,10 @@ const configFields = allOf({
   groups: listOf((value, field) => withoutIdentity(groupFields(value, field)), "groups"),
 });
 
-/** Returns a group as the map stores it. Release 0.2.0 refuses a configuration with an unknown field. */
+/**
+ * Returns a group as the map stores it. The map keeps `clusterIdentity` under a separate key, because release 0.2.0
+ * does not know that field, and would refuse a configuration that has it.
+ */
 export function withoutIdentity(group: ShardGroup): ShardGroup {
   const { clusterIdentity, ...stored } = group;
   return clusterIdentity === undefined ? group : stored;

@@ -87,7 +87,7 @@ export class ShardController {
     });
   }
 
-  /** Returns the newest configuration that all shards have reached. */
+  /** Returns the last configuration that all shards have reached. While shards move, `query` returns a later one. */
   async current(options: CallOptions = {}): Promise<ShardConfig> {
     return this.#within("current", options, async (call) => {
       const { config, current } = await this.#map.read(call);
@@ -171,8 +171,8 @@ export class ShardController {
 
   /**
    * Checks that a group replies and can join under its name, and returns its report. Unless `dryRun` is set, the group
-   * then belongs to this store forever, and takes only routed calls. A mover does the same before it gives a group its
-   * first shard.
+   * then belongs to this store forever, and refuses the calls of unsharded clients. A mover does the same before it
+   * gives a group its first shard.
    * @throws GroupInUseError; VersionError if the group runs an older release or cluster version.
    */
   async admit(group: ShardGroup, options: CallOptions & { readonly dryRun?: boolean } = {}): Promise<GroupReport> {
@@ -268,6 +268,7 @@ export class ShardController {
         throw new InvalidArgumentError(`the next configuration has the number ${number + 1}, not ${config.number}`);
       }
 
+      // The number is taken. That counts as success if an earlier try has stored this very configuration.
       if (config.number <= number) {
         return JSON.stringify(await this.#map.configAt(config.number, call)) === JSON.stringify(config);
       }

@@ -67,8 +67,10 @@ export interface Placement {
   readonly owner: ShardGroup | null;
   /**
    * Numbers the periods of the shard's ownership. It rises by one with each new owner. A cancelled move raises it by
-   * two, because its target was given the number in between. After a restore, or the loss of the shard's group, it
-   * jumps above all earlier epochs and revisions. The shard's revisions restart from the same high number.
+   * two, because its target was given the number in between.
+   *
+   * A restore from a backup, or the loss of the shard's group, makes it jump far ahead: above every epoch and every
+   * revision that was in use.
    */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */
@@ -263,7 +265,8 @@ export class ShardMap {
 
   /**
    * Returns the cluster version (the feature level that all servers have agreed on) of the store that holds the map.
-   * Returns 0 if that is unknown: if the version is below 3, or if the clerk is a program's own wrapper.
+   * Returns 0 if that is unknown. Servers report it only from version 3 on, and a program's own wrapper of a clerk has
+   * no method that asks for it.
    */
   async clusterVersion(options: CallOptions): Promise<number> {
     // `facadeOf` finds the internals of a clerk that kvraft has made, and `plain` is its underlying client.
@@ -276,6 +279,7 @@ export class ShardMap {
 
   /** Stores the first configuration. Returns false if there is one. */
   async create(config: ShardConfig, id: string, address: string, options: CallOptions): Promise<boolean> {
+    // Only the store's revision is needed, so the list is as short as possible.
     const { revision: floor } = await this.clerk.list(STATE, { ...options, limit: 1 });
     const store: StoreIdentity = { id, floor, address };
     const ops = [put(STORE_KEY, store), put(CURRENT_KEY, config.number), ...putConfig(config)];
@@ -436,6 +440,7 @@ export class ShardMap {
     );
   }
 
+  /** Deletes the record of a leftover, once its group has dropped the copy. */
   async forget({ shard, epoch }: Leftover, options: CallOptions): Promise<void> {
     await this.clerk.delete(`${LEFTOVERS}${shard}/${epoch}`, options);
   }

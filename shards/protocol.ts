@@ -31,7 +31,10 @@ export const ShardKind = {
   claim: 32,
 } as const;
 
-/** The commands that only a leader itself logs, from cluster version 4 on. They change no replicated state. */
+/**
+ * The commands that only a leader itself logs, from cluster version 4 on. They change no data. They go through the log
+ * so that every replica acts on them at the same entry.
+ */
 export const RepairKind = { digest: 30, recall: 31 } as const;
 
 export type RepairCommand =
@@ -74,7 +77,7 @@ export type Routed<T> = readonly [kind: typeof ShardKind.routed, shard: number, 
 export const RoutedAt = { shard: 1, epoch: 2, inner: 3 } as const;
 
 /**
- * One part of a shard's export, which `source` identifies. Two leaders' exports of the same shard may have different
+ * One part of a shard's export. `source` is the export's id. Two leaders' exports of the same shard may have different
  * bytes, because replicas keep different amounts of past revisions. So a target takes the parts of one export only.
  * Another export replaces it only from offset 0, and with a higher `attempt`.
  *
@@ -218,9 +221,8 @@ export interface ShardReport {
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
   /**
-   * The shard's sizes in a group at cluster version 4 or later, which packs its keys more tightly. If this is set,
-   * `bytes` and `heapBytes` above are the sizes in a group at an earlier version. A move may cross versions, so the
-   * mover needs both.
+   * A move may cross cluster versions, and from version 4 on a group packs its keys more tightly. So a report for the
+   * mover has two sets of sizes: these for version 4 or later, and `bytes` and `heapBytes` above for earlier versions.
    */
   readonly packed?: { readonly bytes: number; readonly heapBytes: number };
   /**
@@ -286,7 +288,10 @@ const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
 const isText = (value: unknown): boolean => typeof value === "string" && value.length <= MAX_TEXT_LENGTH;
 const isMember = (value: unknown): boolean => Array.isArray(value) && value.length === 2 && value.every(isText);
 const isFlag = (value: unknown): boolean => typeof value === "boolean";
-/** A shard takes neither etcd's commands nor its ReadIndex, because etcd's API has one revision for all keys. */
+/**
+ * An unsharded group also has commands and a `readIndex` query with which it serves etcd's API. A shard takes neither,
+ * because that API needs one revision for all keys.
+ */
 const isInnerCommand = (op: unknown): boolean => isCommandFor("shard", op);
 const isInnerQuery = (query: unknown): boolean =>
   isQuery(query) ? (query as Query)[0] !== QueryKind.readIndex : isStreamQuery(query);

@@ -32,9 +32,8 @@ export function becomeLeader(state: PaxosState): void {
   state.becomeLeader();
   state.chosenBefore = chosenBefore;
 
-  // Find the last instance in use. `log.lastIndex` counts too, and may lie beyond the last vote: `extendTo` raises it
-  // without storing a value, for instances that this server, as an earlier leader, knew to be chosen but never
-  // received.
+  // Extend the log to the last instance in use, so that new values go after it. That stores no values, so the log may
+  // have holes, also at its end.
   let last = Math.max(chosenBefore, log.lastIndex);
   for (const instance of adopted.keys()) if (instance > last) last = instance;
   log.extendTo(last);
@@ -173,9 +172,8 @@ function withAddress({ me, members: { list } }: PaxosState, accept: Accept): Acc
 }
 
 export function handleAcceptReply(state: PaxosState, from: number, message: AcceptReply): void {
-  // Record the reply, and look up its sender's progress. There is none if the reply is stale. There is also none if it
-  // has a higher ballot: `state.acceptReply` then deposes this leader, because that ballot's proposer may already have
-  // more promises.
+  // Take the reply in, and get its sender's progress. There is none if the reply is stale. A reply with a higher ballot
+  // has none either, and deposes this leader, because that ballot's proposer may already have more promises.
   const acceptor = state.acceptReply(from, message.ballot, message.seq);
   if (acceptor === undefined) return;
 
@@ -183,13 +181,13 @@ export function handleAcceptReply(state: PaxosState, from: number, message: Acce
   acceptor.knowsMembers = message.commitIndex >= state.campaignMembersIndex;
   if (message.readContext > acceptor.readContext) acceptor.readContext = message.readContext;
 
-  // The acceptor's log has no holes up to `wholeTo`. An acceptor drops votes only when a snapshot covers them, so a
-  // value below what it has acknowledged suggests data loss.
+  // `wholeTo` is the last instance before the first hole in the acceptor's log. An acceptor drops votes only when a
+  // snapshot covers them, so a hole among the instances that it has acknowledged suggests data loss.
   const lacksAcknowledged = message.wholeTo < acceptor.matchIndex;
   if (lacksAcknowledged && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);
 
   // The acceptor's `matchIndex` advances in two ways. First, it has the chosen values up to its commit index.
-  // `state.seq` is the leader's latest request, and dates the new `matchIndex` for `detectDataLoss`.
+  // The requests sent so far, up to `state.seq`, may still get replies that show less, which is then no data loss.
   if (!lacksAcknowledged) acceptor.learned(message.commitIndex, state.seq);
 
   // Second, it has cast votes in this reply. They also count towards choosing their instances.

@@ -121,10 +121,11 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
 }
 
 /**
- * Switches to the next server after a failed Learn request; the next heartbeat sends the retry. The source of a partly
- * received snapshot gets a second attempt, because switching would restart the transfer.
+ * Picks the server to ask after a failed Learn request. It sends nothing: `requestChosen` sends the retry. The source
+ * of a partly received snapshot gets a second attempt, because switching would restart the transfer.
  */
 function tryNextSource(state: PaxosState): void {
+  // Give up the requests in flight, but keep the position in the snapshot.
   state.learnRequests.restartAt(state.learnRequests.offset);
   state.learnFailures++;
   state.learnScale = 1;
@@ -175,7 +176,10 @@ export function handleLearn(state: PaxosState, request: number, message: Learn):
   state.reply(request, { ...empty, ...fields }, slice);
 }
 
-/** Picks the snapshot for a learner, and returns the requested chunk of it. */
+/**
+ * Picks the snapshot for a learner, and returns the requested chunk of it. If the chunk's bytes are not in memory,
+ * `slice` tells the driver which ones to read from disk before it sends the reply.
+ */
 function chunkFor(
   state: PaxosState,
   { offset, sender, snapshotIndex }: Learn,
@@ -242,14 +246,14 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
     if (instance <= index) continue;
     if (instance !== index + 1) break;
     const own = log.voteAt(instance);
-    const hasCurrentVote = own !== undefined && own.ballot >= ballot;
+    const hasSameOrNewerVote = own !== undefined && own.ballot >= ballot;
 
     // `entry.term` is the ballot that first proposed a value, so it identifies the value within an instance. Every
     // later ballot proposes the chosen value, so a correct server never sends a conflicting one.
-    if (hasCurrentVote && own.entry.term !== entry.term) break;
+    if (hasSameOrNewerVote && own.entry.term !== entry.term) break;
     index = instance;
     state.observeTerm(ballot);
-    if (hasCurrentVote) continue;
+    if (hasSameOrNewerVote) continue;
     const vote = { instance, ballot, entry };
     log.set(vote);
     fresh.push(vote);

@@ -31,9 +31,9 @@ import {
 } from "../../consensus/core/index.js";
 
 /**
- * An acceptor's vote in one instance (vrnd and vval). `entry` is the value, and its term is the author: the ballot in
- * which it was first proposed. A later leader proposes an adopted value in its own ballot but keeps the author, so
- * (instance, author) identifies a command even on servers that learn it in different ballots.
+ * An acceptor's vote in one instance: a ballot and a value. `entry` is the value, and its term is the author: the
+ * ballot in which it was first proposed. A later leader proposes an adopted value in its own ballot but keeps the
+ * author, so (instance, author) identifies a command even on servers that learn it in different ballots.
  */
 export interface Vote {
   readonly ballot: number;
@@ -81,7 +81,9 @@ export interface Accept {
   readonly entries: readonly Entry[];
   /** All instances up to here are chosen. */
   readonly commitIndex: number;
-  /** The newest read round at the time of sending; the acceptor returns it. */
+  /**
+   * The leader's newest ReadIndex round, as in Raft. The acceptor echoes it, which confirms the leadership for reads.
+   */
   readonly readContext: number;
   /** The sender, in a heartbeat to a server that may not have learned the members. */
   readonly leader?: Member;
@@ -191,7 +193,7 @@ const prepare = message("prepare", {
 
 /** Phase 1b. */
 const prepareReply = message("prepareReply", {
-  /** The highest ballot that the acceptor has promised (last_rnd). */
+  /** The highest ballot that the acceptor has promised. */
   ballot: count,
   requestBallot: count,
   probe: flag,
@@ -269,8 +271,9 @@ export const WIRE = new Wire<Request, Reply>(
     Learn: [learn, learnReply],
     TakeOver: [takeOver, takeOverReply],
   },
-  // The type of the request that carries entries, and the test for a heartbeat, which gets an RPC method of its own.
+  // The type of the request that carries entries.
   "accept",
+  // The test for a heartbeat, which gets its own RPC method.
   (sent) => sent.type === "accept" && sent.entries.length === 0,
 );
 

@@ -118,7 +118,8 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     seq,
     readContext: isAccepted ? message.readContext : 0,
     first,
-    // The sender may meanwhile lead in the ballot that this reply carries, so a refusal must not look like votes.
+    // A refusal carries the higher ballot. If the sender has meanwhile become the leader of that very ballot, only the
+    // count of 0 keeps it from taking the refusal for votes.
     count: isAccepted ? entries.length : 0,
     // A heartbeat's reply may leave before the votes are durable, so it reports only the durable part.
     commitIndex: isHeartbeat ? Math.min(state.commitIndex, state.durableIndex) : state.commitIndex,

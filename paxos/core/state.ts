@@ -24,9 +24,11 @@ export const MAX_PREPARE_TIMEOUTS = 32;
  *
  *     in Paxos                                                  field
  *     the highest ballot that this acceptor has promised        term
- *     the values that it has accepted (its votes), by instance  log
+ *     the values that it has accepted, by instance              log
  *     the promises that this proposer has received (phase 1)    votes, as in a Raft election
  *     the acceptors that have accepted its values (phase 2)     acks, and durableIndex for this server itself
+ *
+ * Apart from that inherited field, a "vote" always means an accepted value.
  */
 export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, Instances> {
   // The learner (learner.ts).
@@ -55,7 +57,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
 
   // The proposer, in phase 1.
 
-  /** The index of the members with which the current campaign, and the leadership that follows it, began. */
+  /** The instance of the membership entry that was in force when the current campaign began. */
   campaignMembersIndex = 0;
   /** For each instance, the vote with the highest ballot that the promises reported. */
   readonly adopted = new Map<number, Vote>();
@@ -77,7 +79,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   electedAt = -Infinity;
   /** For each instance not known to be chosen, a bit mask of the other servers that have voted in this ballot. */
   readonly acks = new Map<number, number>();
-  /** Instances up to this one were chosen under earlier leaders. The learner fetches their values. */
+  /** The last instance known to have been chosen before this leadership. The learner fetches the values up to it. */
   chosenBefore = 0;
   /** The highest instance that phase 1 found to be in use. */
   recoveredTo = 0;
@@ -109,6 +111,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
 
   constructor(options: CoreOptions) {
     const { head, rows } = options.stored;
+
+    // The base class reads the snapshot and the promised ballot from storage, and passes them here to build the log.
     super(options, (snapshot, promised) => {
       const log = new Instances(snapshot?.index ?? 0, snapshot?.term ?? 0, promised);
       for (const vote of votesIn(log.lastIncludedIndex + 1, rows)) {
@@ -159,7 +163,10 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     this.electionDeadline += (Math.min(2 ** this.unheardBallots, maxTimeouts) - 1) * this.config.electionTimeoutMaxMs;
   }
 
-  /** Whether all that phase 1 found is chosen. An earlier leader may have acknowledged those values. */
+  /**
+   * Whether this leader has committed every instance that was in use when it took over. Until then it may lack values
+   * that an earlier leader has acknowledged.
+   */
   hasCommittedInTerm(): boolean {
     return this.commitIndex >= this.recoveredTo;
   }
@@ -232,6 +239,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     if (first === undefined) return;
     this.persist(/* snapshot */ null, /* isForeign */ false, /* no truncation */ 0, first.instance, rowsOf(votes));
 
+    // The votes may skip instances. `logChanged` takes one element per instance, with holes for the skipped ones.
     const entries: (Entry | undefined)[] = [];
     for (const { entry, instance } of votes) entries[instance - first.instance] = entry;
     this.logChanged(first.instance, entries);

@@ -65,7 +65,7 @@ class KeyRegisters {
  */
 export class AcceptorStore {
   readonly #storage: Storage;
-  readonly #snapshotFrom: number;
+  readonly #minJournalBytes: number;
   readonly #keys = new Map<string, KeyRegisters>();
   /** The index of the last journal record. */
   #index = 0;
@@ -77,7 +77,7 @@ export class AcceptorStore {
   /** The journal is compacted when it exceeds both `snapshotFrom` bytes and twice the size of the last snapshot. */
   constructor(storage: Storage, snapshotFrom: number) {
     this.#storage = storage;
-    this.#snapshotFrom = snapshotFrom;
+    this.#minJournalBytes = snapshotFrom;
     const { snapshot, rows } = storage.load();
     if (snapshot) this.#restore(concatBytes(snapshot.data.parts));
     for (const row of rows) this.#replay(decodeRow(row as Row));
@@ -144,7 +144,9 @@ export class AcceptorStore {
     return version < trimmedBelow ? { trimmedBelow } : null;
   }
 
-  // ---- changes: applied to the acceptor, and journaled if its state changed -----------------------------------------
+  // ---- changes ------------------------------------------------------------------------------------------------------
+
+  // A request is journaled only if it changes the acceptor's state. That state is immutable, so a change replaces it.
 
   #prepare(register: Register, ballot: Ballot): AcceptorState {
     const acceptor = this.#find(register);
@@ -193,7 +195,7 @@ export class AcceptorStore {
 
   #appendToJournal(record: JournalRecord): void {
     this.#startWrite({ ...NO_CHANGE, firstIndex: ++this.#index, rows: [encodeRow(record)] });
-    if (this.#storage.stateSize() > Math.max(this.#snapshotFrom, 2 * this.#snapshotBytes)) this.#snapshot();
+    if (this.#storage.stateSize() > Math.max(this.#minJournalBytes, 2 * this.#snapshotBytes)) this.#snapshot();
   }
 
   #snapshot(): void {

@@ -60,7 +60,7 @@ export interface PaxosKV {
    */
   set(key: string, version: number, value: unknown, options?: CallOptions): Promise<Outcome>;
   /**
-   * Reads a version, or returns null if it has no value. It is linearizable, and completes another store's unfinished
+   * Reads a version, or returns null if it has no value. It is linearizable, and completes another client's unfinished
    * write.
    */
   get(key: string, version: number, options?: CallOptions): Promise<Versioned | null>;
@@ -129,7 +129,7 @@ class Store implements PaxosKV {
     const work = async (signal: AbortSignal): Promise<number> => {
       for (;;) {
         // Decide the latest version first. Then `put` leaves no gaps, and the next version is higher than all others.
-        const top = await this.#readLatest(key, signal);
+        const top = await this.#findHighestVote(key, signal);
 
         // If the latest version has a vote, complete its write. Start over if it was trimmed meanwhile.
         if (top.proposal !== null && (await this.#repair(key, top, signal)) === null) continue;
@@ -139,7 +139,7 @@ class Store implements PaxosKV {
           throw new InvalidArgumentError(`${JSON.stringify(key)} has reached the maximum version; use another key`);
         }
         proposer = this.#proposer(key, version);
-        const outcome = await orTrimmed(proposer.runPaxos(copy, { signal }));
+        const outcome = await nullIfTrimmed(proposer.runPaxos(copy, { signal }));
         if (outcome?.ours) return version;
         proposer = null;
       }
@@ -219,13 +219,13 @@ class Store implements PaxosKV {
    * It ends when a read finds nothing above `settled`. That version was decided before the read began, and the read
    * would have found any higher one that was chosen by then. So it was the latest at that moment.
    *
-   * One read is not enough. While it is in flight, version 6 may be chosen unseen, and the version 5 that it finds only
-   * afterwards. Version 5 was then never the latest.
+   * One read is not enough. Suppose that it finds a vote for version 5, and misses version 6, which is chosen while the
+   * read is in flight. If version 5 is chosen only after that, it was never the latest.
    */
   async #latest(key: string, signal: AbortSignal): Promise<Versioned | null> {
     let settled: Versioned | null = null;
     for (;;) {
-      const top = await this.#readLatest(key, signal);
+      const top = await this.#findHighestVote(key, signal);
       if (top.proposal === null || (settled !== null && top.version <= settled.version)) return settled;
       settled = (await this.#repair(key, top, signal)) ?? settled;
     }
@@ -241,11 +241,11 @@ class Store implements PaxosKV {
     signal: AbortSignal,
   ): Promise<Versioned | null> {
     if (isDecided) return { version, value: proposal?.value };
-    const outcome = await orTrimmed(this.#proposer(key, version).finish(proposal, { signal }));
+    const outcome = await nullIfTrimmed(this.#proposer(key, version).finish(proposal, { signal }));
     return outcome && { version, value: outcome.value };
   }
 
-  #readLatest(key: string, signal: AbortSignal): Promise<QuorumRead> {
+  #findHighestVote(key: string, signal: AbortSignal): Promise<QuorumRead> {
     return this.#retryUntilResult(signal, () => quorumRead(this.#acceptors, { key }));
   }
 
@@ -260,7 +260,7 @@ class Store implements PaxosKV {
     const found: number[] = [];
     for (const [version, isChosen] of [...isChosenByVersion].sort(([a], [b]) => a - b)) {
       // If no acceptor knows the version to be chosen, a Paxos read decides. It returns null if there is no value.
-      const hasValue = isChosen || (await orTrimmed(this.#proposer(key, version).runPaxos(undefined, { signal })));
+      const hasValue = isChosen || (await nullIfTrimmed(this.#proposer(key, version).runPaxos(undefined, { signal })));
       if (hasValue) found.push(version);
     }
     return found;
@@ -277,7 +277,7 @@ class Store implements PaxosKV {
 }
 
 /** Converts a TrimmedError to null if this call's value cannot have been chosen. */
-function orTrimmed(outcome: Promise<Outcome | null>): Promise<Outcome | null> {
+function nullIfTrimmed(outcome: Promise<Outcome | null>): Promise<Outcome | null> {
   return outcome.catch((error: unknown) => {
     if (error instanceof TrimmedError && !error.maybeApplied) return null;
     throw error;

@@ -66,7 +66,10 @@ export class Proposer {
   readonly #runtime: Runtime;
   readonly #random: Random;
   #ballot: Ballot;
-  /** The ballot that a quorum has promised, and the only encoded value allowed in it, or null while any is allowed. */
+  /**
+   * The ballot that a quorum has promised, once phase 1 has succeeded. `value` is the only encoded value that phase 2
+   * may propose in that ballot. `value` and `author` are null while any value is allowed.
+   */
   #promised: { readonly ballot: Ballot; value: Uint8Array | null; author: Ballot | null } | null = null;
   #hasProposed = false;
   #isBusy = false;
@@ -107,6 +110,8 @@ export class Proposer {
    */
   async phase1(ends?: readonly ClientEnd[]): Promise<Phase1> {
     const ballot = this.#ballot;
+
+    // A reply's `lastBallot` is the highest ballot that the acceptor had promised or voted in before the request.
     const isPromise = ({ lastBallot }: AcceptorState): boolean => compareBallots(ballot, lastBallot) > 0;
     const replies = await this.#acceptors.seekQuorum(
       METHODS.prepare,
@@ -144,7 +149,7 @@ export class Proposer {
       throw new InvalidArgumentError("this ballot is for another value: propose what phase 1 found, or outbid it");
     }
 
-    // A reply's `lastBallot` is the highest ballot that the acceptor had promised or voted in before the request.
+    // Unlike a promise, a vote allows an equal `lastBallot`: the acceptor has usually promised this very ballot.
     const isVote = ({ lastBallot }: Pick<AcceptorState, "lastBallot">): boolean =>
       compareBallots(ballot, lastBallot) >= 0;
     const request = { ...this.register, ballot, value, author: promised.author };
@@ -166,7 +171,7 @@ export class Proposer {
     return this.#decide("runPaxos", value === undefined ? null : { value, author: null }, options);
   }
 
-  /** Like `runPaxos`, but a proposal with an author is completed on behalf of that original proposer. */
+  /** Finishes another proposer's write. It is like `runPaxos`, but the value keeps its original author. */
   finish(own: Own | null, options: CallOptions = {}): Promise<Outcome | null> {
     return this.#decide("finish", own, options);
   }

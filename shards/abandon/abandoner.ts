@@ -2,15 +2,18 @@
 // other groups. The lost data comes from a backup file, if the operator has one. So the operator's process does this
 // work, and not the mover.
 //
-// The lost group has left the configuration. First the receiving groups reserve disk space. Then the lost group's
-// shards are fenced in the map: they get an epoch that the lost group never had. Each shard is then installed at its
-// new group, one epoch above the fence, and the map points the clients there. The caller may die between any two steps.
-// The next caller fences anew under a higher epoch, which also stops an earlier caller that is still alive. keeper.ts
-// drops the copies that the map never pointed to.
+// The lost group has already left the configuration. The steps are:
 //
-// If the lost group returns, it cannot take its shards back. The epoch of the fence is `floor`, a number above all the
-// group's epochs and revisions. The map's leader freezes the group's copies once it can reach them. Until then, a group
-// that is only cut off still serves clients with the old map, so the operator must switch it off first.
+// 1. The receiving groups reserve disk space.
+// 2. The shard map *fences* the lost group: its shards get the epoch `floor`, which is above all that the group has
+//    used. So the group cannot take them back if it returns.
+// 3. Each shard is installed at its new group with the epoch `floor + 1`, and the map points the clients there.
+//
+// The caller may die between any two steps. The next caller fences anew under a higher epoch, which also stops an
+// earlier caller that is still alive. A background task (keeper.ts) drops the copies that the map never pointed to.
+//
+// If the lost group returns, the map's leader freezes its copies once it can reach them. Until then, a group that is
+// only cut off still serves clients with the old map, so the operator must switch it off first.
 
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
 import { randomToken, supports } from "../../service/internal.js";
@@ -37,7 +40,9 @@ export interface AbandonRun {
   readonly state: ShardMapState;
   readonly group: ShardGroup;
   readonly plan: AbandonPlan;
-  /** A number above every revision, version and epoch that the lost group has given out. */
+  /**
+   * The number at which the shards' epochs, revisions and versions restart. The lost group has used only lower ones.
+   */
   readonly floor: number;
   readonly saved: SavedShards | undefined;
   /** Called once the group is fenced. */
@@ -57,18 +62,17 @@ export class Abandoner {
   readonly #map: ShardMap;
   readonly #records: Records;
   readonly #groups: Groups;
-  /** The caller's signal and timeout, for calls to the map. */
-  readonly #call: CallOptions;
-  /** The same with the timeout `REQUEST_MS`, for calls to the groups. */
-  readonly #request: CallOptions;
+  /** The signal and timeout of the calls to the map, and of those to the groups. */
+  readonly #mapOptions: CallOptions;
+  readonly #groupOptions: CallOptions;
 
   constructor(options: ShardOptions, call: CallOptions) {
     this.#options = options;
     this.#map = new ShardMap(options.map);
     this.#records = new Records(options.map);
     this.#groups = new Groups(options);
-    this.#call = call;
-    this.#request = { ...call, timeoutMs: REQUEST_MS };
+    this.#mapOptions = call;
+    this.#groupOptions = { ...call, timeoutMs: REQUEST_MS };
   }
 
   /**
@@ -91,11 +95,11 @@ export class Abandoner {
         targets.get(to) as ShardGroup,
         report,
         { ...shardAndBytes, epoch: floor + 1 },
-        this.#request,
+        this.#groupOptions,
       );
     }
 
-    if (!(await this.#records.fence(before, group, floor, fates, this.#call))) return false;
+    if (!(await this.#records.fence(before, group, floor, fates, this.#mapOptions))) return false;
     onFenced();
     const state = await this.#readUnlessTakenOver(group, floor);
     const groups = groupsOf(state);
@@ -113,7 +117,7 @@ export class Abandoner {
         isPlanned &&
         owner !== undefined &&
         (await this.#install(state, owner, shard, floor + 1, read)) &&
-        (await this.#records.place(state, group, placement, { owner, epoch: floor + 1 }, this.#call));
+        (await this.#records.place(state, group, placement, { owner, epoch: floor + 1 }, this.#mapOptions));
       if (isPlaced) return onPlaced(fate);
 
       // This read serves only to throw if the failure was caused by another command that has taken over.
@@ -147,7 +151,7 @@ export class Abandoner {
     for (const fate of refills.values()) await place(fate, streamOf(emptySnapshot(floor)));
 
     // A move that was to be completed is unfinished if the lost group still owns its shard.
-    const { placements } = await this.#map.read(this.#call);
+    const { placements } = await this.#map.read(this.#mapOptions);
     const isUnfinishedMove = ({ kind, placement }: Fate): boolean =>
       kind === "complete" && placements[placement.shard]?.owner?.name === group.name;
     return areAllPlaced && !fates.some(isUnfinishedMove);
@@ -162,7 +166,7 @@ export class Abandoner {
    * group. If both went on, they would fence each other forever.
    */
   async #readUnlessTakenOver(group: ShardGroup, floor: number): Promise<ShardMapState> {
-    const state = await this.#map.read(this.#call);
+    const state = await this.#map.read(this.#mapOptions);
     if (!state.abandoned?.some((each) => keyOf(each.group) === keyOf(group) && each.epoch > floor)) return state;
     throw new KvraftError("BUSY", `another command is abandoning group ${group.name}, and has taken over`);
   }
@@ -173,37 +177,44 @@ export class Abandoner {
 
     // Only a live move, which copies while the owner serves, has a phase. In any other move the target serves as soon
     // as it has the shard, so only the map must change.
-    if (phase === undefined) return void (await this.#map.finish(placement, undefined, this.#call));
+    if (phase === undefined) return void (await this.#map.finish(placement, undefined, this.#mapOptions));
 
-    await this.#map.publish(placement, this.#call);
-    const now = (await this.#map.read(this.#call)).placements[shard] as Placement;
+    // Decide the move for the target, so that it can no longer be cancelled. A mover may have decided or ended it
+    // first.
+    await this.#map.publish(placement, this.#mapOptions);
+    const now = (await this.#map.read(this.#mapOptions)).placements[shard] as Placement;
     if (now.epoch !== epoch || now.phase !== "published") return;
 
+    // Make the target serve the shard, and then point the clients there.
     const to = now.to as ShardGroup;
     const activate = [ShardKind.activate, [state.store.id, to.name], shard, epoch + 1] as const;
-    if ((await this.#groups.submit(to, activate, this.#request)) !== Outcome.done) {
+    if ((await this.#groups.submit(to, activate, this.#groupOptions)) !== Outcome.done) {
       throw new MoveBlockedError(`group ${to.name} no longer has shard ${shard}`);
     }
-    await this.#map.finish(placement, "published", this.#call);
+    await this.#map.finish(placement, "published", this.#mapOptions);
   }
 
   /** Stops a shard's reads and writes at its owner, and returns the function that reads its data from there. */
   async #freeze(state: ShardMapState, { shard, owner, epoch }: Placement): Promise<ReadPart> {
     const group = owner as ShardGroup;
-    await this.#groups.submit(group, [ShardKind.freeze, [state.store.id, group.name], shard, epoch], this.#request);
+    await this.#groups.submit(
+      group,
+      [ShardKind.freeze, [state.store.id, group.name], shard, epoch],
+      this.#groupOptions,
+    );
     return (offset, maxBytes) =>
-      this.#groups.query(group, [ShardKind.export, shard, epoch, offset, maxBytes], this.#request);
+      this.#groups.query(group, [ShardKind.export, shard, epoch, offset, maxBytes], this.#groupOptions);
   }
 
   /** Copies a shard to the group `to`. Returns false if the copy was interrupted, or that group has a newer copy. */
   async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: ReadPart): Promise<boolean> {
     const member = [state.store.id, to.name] as const;
-    const { shards, partBytes, clusterVersion = 0 } = await this.#groups.enroll(state, to, this.#request);
+    const { shards, partBytes, clusterVersion = 0 } = await this.#groups.enroll(state, to, this.#groupOptions);
     const old = shards.find((each) => each.shard === shard);
     if (old !== undefined && old.epoch > epoch) return false;
     // An earlier command, or a move from the lost group, has left a copy that no client has used.
     if (old?.state === "serving" && old.epoch < epoch) {
-      await this.#groups.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#request);
+      await this.#groups.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#groupOptions);
     }
 
     const attempt = (old?.attempt ?? 0) + 1;
@@ -212,7 +223,7 @@ export class Abandoner {
       const [, checksum] = checksums ?? [];
       const isChecked = checksum !== undefined && supports(clusterVersion, "transferChecksums");
       // The last field is `isLive`: false lets the shard serve as soon as it is installed.
-      return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#request);
+      return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#groupOptions);
     };
 
     const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });

@@ -1,8 +1,9 @@
 // Plans an abandon (`kvraft shards leave --abandon`): it decides what becomes of each shard that a permanently lost
 // group owns or receives. abandoner.ts carries the plan out. All functions here are pure.
 //
-// If a shard was moving to the lost group, or away from it and fully copied, the other group has the whole shard, so
-// nothing is lost. A copy from a cancelled move does not count.
+// A shard that was moving may survive in the other group of its move. If it was moving to the lost group, its owner
+// still has it. If it was moving away, its target may already have a whole copy, which counts unless the move was
+// cancelled.
 
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { leaveGroups, type ShardConfig } from "../config.js";
@@ -14,6 +15,10 @@ import { countedBy } from "../sizes.js";
 /** The reports of the other groups that reply, by name. */
 export type Reports = ReadonlyMap<string, GroupReport>;
 
+/**
+ * A shard's size. `bytes` is the memory of its keys and values, and `heapBytes` the part of that on V8's heap. `packed`
+ * has those two for a group at cluster version 4 or later. `historyBytes` is the size of its past revisions.
+ */
 export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "packed" | "historyBytes">;
 
 /** The abandon's decision for one shard. Its `placement` is the shard's owner, epoch and move in the shard map. */
@@ -25,8 +30,8 @@ export type Fate =
   /** A live move, which copies while the owner serves, was bringing the shard to the lost group. The owner keeps it. */
   | { readonly kind: "cancel"; readonly placement: Placement }
   /**
-   * A move below cluster version 3 was bringing the shard to the lost group. Such a move cannot be cancelled. A third
-   * group gets the owner's copy.
+   * A move that cannot be cancelled was bringing the shard to the lost group, so a third group gets the owner's copy.
+   * Groups make such moves if their cluster version is too low for live moves (below 3).
    */
   | { readonly kind: "divert"; readonly placement: Placement; readonly to: string }
   /** The other end of the shard's move may have the only copy, and does not reply. */

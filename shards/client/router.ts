@@ -2,19 +2,21 @@
 //
 //     clerk -> outer Client -> Router -> one inner Client for each group -> the group's servers
 //
-// The outer client (`call.owner`) orders the calls on each key, also those of transactions, and enforces their
-// deadlines, as in an unsharded store. An inner client finds its group's leader, and retries.
+// The outer client orders the calls on each key, also those of transactions, and enforces their deadlines, as in an
+// unsharded store. An inner client finds its group's leader, and retries.
 //
 // - A `Relay` tracks one outer call. While that call is at a group, `relay.inner` is the inner client's call for it.
 // - A `Target` is a group that has been called, with its connection.
 // - A placement is the shard map's entry for a shard: its owner, and its epoch, which rises with each move.
+// - `placement.owner` is the group that has a shard, whereas `call.owner` is the outer client that made a call.
 //
 // Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
 // answered `moved`. A timeout is no such proof. A query may go anywhere at any time.
 //
 // In order: a client's writes to one shard form a queue. Once the shard has moved, the queue is *held*: later writes
 // wait until all earlier ones have their replies, and the refused ones are then sent again in order. A group that has
-// refused an epoch from the map refuses it forever, so no later write can have been applied there.
+// refused an epoch from the map refuses it forever (unless it is restored from a backup), so no later write can have
+// been applied there.
 
 import { GroupLeftError } from "../../kvraft/internal.js";
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
@@ -110,6 +112,7 @@ export class Router implements CallRouter {
       return;
     }
 
+    // The call's timeout or abort goes to its `carrier`, and from the relay on to `cancel`.
     call.carrier = relay;
     this.#timer ??= this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS);
     if (this.#directory.view !== null) {
@@ -119,8 +122,8 @@ export class Router implements CallRouter {
       this.#directory.refresh();
     }
 
-    // A `goesFirst` query must not see its client's later writes, so the outer client has been holding those back. The
-    // shard's queue now keeps that order, and `onRouted` tells the client to release them.
+    // A `goesFirst` query must not see its client's later writes. The outer client holds those back until `onRouted`
+    // tells it that the router has the query, and keeps that order from here on.
     if (call.options.goesFirst === true) call.owner.onRouted();
   }
 
@@ -159,6 +162,7 @@ export class Router implements CallRouter {
     return [{ server: `shard ${shard}`, said }, ...replies];
   }
 
+  /** Explains a timeout of a call on `key`. The list is empty if the key's group replies normally. */
   describeStall(key: string, timeoutMs: number): readonly LastReply[] {
     const shard = this.shardOf(key) ?? -1;
     const owner = this.#usable(shard)?.owner;
@@ -289,8 +293,9 @@ export class Router implements CallRouter {
 
   #onError(relay: Relay, error: Error): void {
     const target = this.#detachFromTarget(relay);
-    // Close a refused link, so that the next call connects anew. Another cluster may have joined under the group's
-    // name, which the map shows only if it records the clusters' identities.
+
+    // REFUSED is about the connection, not an epoch. Close the link, so that the next call connects anew: another
+    // cluster may have joined under the group's name, and the map does not always show that.
     if ((error as Partial<KvraftError>).code === "REFUSED" && target.relays.size === 0) this.#closeTarget(target);
 
     if (error === RECALLED) return this.#resend(relay);

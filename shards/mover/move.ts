@@ -1,17 +1,14 @@
-// The steps that move one shard from its owning group to a target group: check the target, record the move in the shard
-// map, copy, freeze, copy the rest, publish (decide for the target). The target gets the shard's next epoch, and the
-// mover drops the old copy later.
+// Moves one shard from its owning group to a target group, which gets the shard's next epoch. Each step may be repeated
+// by any mover at any time, so a mover can die between any two. The usual move is a *live move*:
 //
-// Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the
-// owner serves, and can be cancelled until it is published; a compare-and-swap in the map decides between cancelling
-// and publishing. It needs cluster version 3 in the map, the owner and the target. Any other move freezes the shard
-// (stops its reads and writes) first and only goes forward, so everything that could make it fail is checked before the
-// move is recorded.
+// 1. Check that the target has room, and record the move in the shard map.
+// 2. Copy the shard while the owner serves.
+// 3. Freeze the shard (stop its reads and writes), and copy its last writes.
+// 4. Publish: decide for the target. Until then the move can be cancelled; a compare-and-swap in the map picks one.
+// 5. Make the target serve, and point the clients there. The mover drops the old copy later.
 //
-// Below cluster version 3, a move cannot be cancelled. If the target's disk fills up, the shard stays frozen until
-// there is room. If an operator abandons the target (gives it up as lost, see abandon/), the shard cannot return to its
-// owner, and must go to a third group. That abandon fails with GROUP_IN_USE if any cluster at the abandoned group's
-// addresses has one of the group's shards.
+// A live move needs cluster version 3 in the map, the owner and the target. Otherwise the move *freezes first*, and
+// then copies. Such a move cannot be cancelled, so everything that could make it fail is checked before it is recorded.
 
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -27,7 +24,7 @@ import type { Groups } from "./groups.js";
 
 /** A step that a mover has completed, or the reason why a move makes no progress. */
 export interface MoveEvent {
-  /** "published" means that the move is complete, and that the map points the clients to the target. */
+  /** "published" comes last in a move: the move is complete, and the map points the clients to the target. */
   readonly step: "recorded" | "frozen" | "installed" | "published" | "dropped" | "blocked" | "cancelled";
   readonly shard: number;
   /** The shard's epoch at `from`. The target gets the next one. */
@@ -133,9 +130,9 @@ export class Move {
     const { phase, to } = this.#placement;
     // Only a live move has a `phase`. Without one, `to` is null until the map has recorded the move.
     if (phase === "published") return this.#activate();
-    if (phase === "cancelled") return this.#resume();
+    if (phase === "cancelled") return this.#resumeOwner();
     if (phase === "copying") return this.#runLive();
-    return to === null ? this.#begin() : this.#runFrozen(await this.#enroll());
+    return to === null ? this.#begin() : this.#runFreezeFirst(await this.#enroll());
   }
 
   /** Checks that the shard fits its target, records the move in the map, and runs it. */
@@ -171,11 +168,17 @@ export class Move {
       supports(await map.clusterVersion(options), "liveMoves");
     if (!(await map.begin(this.#state, this.#placement, this.#to, options, isLive))) return;
     this.emit("recorded");
-    return isLive ? this.#runLive(ownerReport, target) : this.#runFrozen(target);
+    return isLive ? this.#runLive(ownerReport, target) : this.#runFreezeFirst(target);
   }
 
-  /** Runs a move that freezes first. Its target serves as soon as it has the shard. */
-  async #runFrozen(target: GroupReport): Promise<void> {
+  /**
+   * Runs a move that freezes first. Its target serves as soon as it has the shard.
+   *
+   * The move only goes forward. If the target's disk fills up, the shard stays frozen until there is room. If an
+   * operator gives the target up as lost (abandon/), the shard must go to a third group. That command fails with
+   * GROUP_IN_USE if any cluster at the lost group's addresses has one of the group's shards.
+   */
+  async #runFreezeFirst(target: GroupReport): Promise<void> {
     if (this.#placement.owner !== null && !(await this.#freeze())) return;
     const copy = this.#copyTo(target, false);
     if ((await copy.finish()) !== "installed") return;
@@ -199,6 +202,9 @@ export class Move {
     } catch (error) {
       if (!(error instanceof Cancellation || error instanceof MoveBlockedError)) throw error;
       await this.#cancel(error.message);
+
+      // The mover reports errors, and may give up on them. So pass on what blocks the move, or what the target has
+      // replied. Any other cancellation, such as after a timeout, only needs another try.
       if (error instanceof MoveBlockedError) throw error;
       if (error.cause instanceof KvraftError) throw error.cause;
       return;
@@ -273,14 +279,14 @@ export class Move {
     if (!(await map.cancel(this.#placement, problem, this.#options))) return;
     cancellations.set(this.shard, (cancellations.get(this.shard) ?? 0) + 1);
     this.emit("cancelled", { problem });
-    await this.#resume();
+    await this.#resumeOwner();
   }
 
   /**
    * Makes the owner of a cancelled move serve under a new epoch, so that a delayed freeze for the old epoch has no
    * effect, and points the clients to it.
    */
-  async #resume(): Promise<void> {
+  async #resumeOwner(): Promise<void> {
     const owner = this.#placement.owner as ShardGroup;
     if ((await this.#submit(owner, ShardKind.resume, this.#placement.epoch)) !== Outcome.done) {
       throw this.#missing(owner);

@@ -6,10 +6,13 @@
 // (vote.ts). A target takes the parts of one export only, so an installed shard is a confirmed one, whatever has
 // happened to the leader or the mover since.
 //
-// A restore, an abandon and the servers of `startShardServer` do without this confirmation.
+// The replicas compare two digests (move-digest.ts): "base" covers the snapshot, and "final" adds all writes up to the
+// shard's freeze.
 //
 // The confirmation needs cluster version 4 in the shard's owner, and version 3 in the target and in the map's cluster.
-// The mover must also ask for it, which it does if the map's nodes run kvraft 0.4.0 or later.
+// The mover must also ask for it, which it does if the map's nodes run kvraft 0.4.0 or later. There is no
+// confirmation when an operator restores a backup or gives up a lost group (abandon/), nor on servers that a program
+// starts itself with `startShardServer`.
 
 import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";
@@ -23,7 +26,10 @@ import { Vote, type DigestReply } from "./vote.js";
 
 /** A request for a digest is a long poll. */
 const DIGEST_WAIT = { intervalMs: 2, timeoutMs: 250 };
-/** The followers must learn of the freeze at once, and not with the next heartbeat. */
+/**
+ * For this long, the leader tells its followers of each commit at once. They would otherwise learn of the freeze only
+ * with the next heartbeat.
+ */
 const ANNOUNCE_COMMITS_MS = 5000;
 const RETRY_MS = 50;
 
@@ -68,7 +74,7 @@ export class Confirmations {
     // This server has no confirmed export of the store, as after a change of leader. The mover must start over.
     if (vote === undefined) return Outcome.superseded;
     if (!peers.hasConflict()) return vote.refusal;
-    this.#compare();
+    this.#compareReplicas();
     return Outcome.disputed;
   }
 
@@ -164,11 +170,11 @@ export class Confirmations {
       callPeer(clock, peers.endOf(id), `${REPAIR_SERVICE}.Digest`, [digest.token, stage, replica.lastApplied]);
     const voters = (): number[] =>
       replica.raft.members().committed.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
-    return new Vote({ digest, clock, signal, voters, ask, onDissent: () => this.#compare() });
+    return new Vote({ digest, clock, signal, voters, ask, onDissent: () => this.#compareReplicas() });
   }
 
   /** Makes the replicas compare their whole states, which finds the wrong replica and has it rebuilt. */
-  #compare(): void {
+  #compareReplicas(): void {
     this.#options.replica.compare(/* isUrgent */ false).catch(ignoreExpected);
   }
 }

@@ -31,6 +31,7 @@ import { Usage } from "./usage.js";
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
 
 export class GroupStore extends KvStore {
+  /** The inherited method, with a type that also takes the commands of shards. */
   declare readonly apply: (op: WriteOp | ShardCommand, context: WriteContext) => WriteResult;
   enrollment: Enrollment | null = null;
   /**
@@ -129,6 +130,7 @@ export class GroupStore extends KvStore {
     this.usage.refresh();
   }
 
+  /** Whether a command may take the base class's fast path, which bypasses `applyInSteps` and so the shards. */
   override [Internal.isQuick](op: WriteOp): boolean {
     // This is `super[Internal.isQuick](op)`. It runs twice for every write, and V8 has no inline cache for
     // `super[key]`.
@@ -215,7 +217,7 @@ export class GroupStore extends KvStore {
     return ownStore === store && ownName === name;
   }
 
-  *#isInUse(): Steps<boolean> {
+  *#collectAndCheckInUse(): Steps<boolean> {
     // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between
     // replicas.
     if (this.size === 0) yield* this.collectAllInSteps();
@@ -224,7 +226,7 @@ export class GroupStore extends KvStore {
 
   *#createMap(): Steps<Outcome> {
     if (this.#slots.has(MAP_SHARD)) return Outcome.done;
-    if (this.enrollment !== null || (yield* this.#isInUse())) return Outcome.inUse;
+    if (this.enrollment !== null || (yield* this.#collectAndCheckInUse())) return Outcome.inUse;
     // The map, and through it every shard, begins above the plain store's revisions, because clients use revisions as
     // fencing tokens, which must never decrease.
     const store = this.#newStore();
@@ -238,7 +240,7 @@ export class GroupStore extends KvStore {
 
     // The group must be empty. If it holds a map, that must be the map of the store that it joins.
     const [storeId] = enrollment.member;
-    if ((yield* this.#isInUse()) || (this.mapOf ?? storeId) !== storeId) return Outcome.inUse;
+    if ((yield* this.#collectAndCheckInUse()) || (this.mapOf ?? storeId) !== storeId) return Outcome.inUse;
     this.enrollment = enrollment;
     this.onSlots?.();
     return Outcome.done;
@@ -320,8 +322,9 @@ export class GroupStore extends KvStore {
     const slot = this.#slots.get(shard);
     if (slot !== undefined && slot.epoch > epoch) return Outcome.done;
     if (slot?.epoch !== epoch || (slot.state !== "serving" && slot.state !== "frozen")) return Outcome.conflict;
-    // As after an install, term 0 makes the leases act as after a change of leader, so owners that could not renew
-    // during the freeze get their time again.
+
+    // Clients could not renew their leases during the freeze, so they get their time again, as after an election. The
+    // leases notice an election by a change of the term, and no leader has term 0.
     (slot.store as KvStore).leases.term = 0;
     this.#set(shard, { ...slot, epoch: resumedEpoch(epoch), state: "serving" });
     return Outcome.done;

@@ -67,7 +67,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   awaitsShards = false;
   readonly hosted = new Map<number, Hosted>();
   /**
-   * For each shard that has stopped serving here, its last hub of watch streams. The hub may still be detaching them.
+   * The watch streams of each shard that has stopped serving here. They may still be closing, so `stop` needs them.
    */
   readonly #retired = new Map<number, StreamHub>();
   readonly #exports: Exports;
@@ -171,7 +171,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     for (const streams of this.#retired.values()) streams.stop();
   }
 
-  /** Follows a change of the slots: it closes the hosts of shards that no longer serve, and opens those of new ones. */
+  /**
+   * Follows a change of the slots: it closes the hosts of shards that no longer serve, and opens those of new ones. If
+   * a log entry has changed one slot, `changed` is its new content, and `old` its previous one, if any.
+   */
   onSlots(changed?: Slot, old?: Slot): void {
     const { slots, isSharded } = this.#group;
     if (changed?.state === "frozen") {
@@ -239,8 +242,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   admit(ops: readonly AnyOp[]): Promise<unknown> | null {
     if (this.#isAwaitingShards && ops.some(isPlain)) return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
-    // Writes wait here only for TTLs that ran out while there was no leader. Without wall clocks, TTLs stand still
-    // during that time, so no shard has to wait.
+
+    // A new leader holds writes back until it has deleted the keys whose TTL ran out while there was no leader. Only a
+    // group that uses `wallClocks` counts that time against a TTL. In any other, no shard has to wait.
     if (wait !== null || this.#plain.context.wallClocks === undefined) return wait;
     // Ask every shard's host, even after one has returned a promise, so that their waits run at the same time.
     for (const op of ops) {
@@ -266,7 +270,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return this.#plain.hasSmallResult((op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op) as WriteOp);
   }
 
-  /** Slows the writes that outrun the copy of their shard, and then those that outrun expiry. */
+  /**
+   * Backpressure. It delays the writes to a moving shard if its copy cannot keep up with them. Then it delays the
+   * writes that set a TTL, if the deletion of expired keys cannot keep up.
+   */
   throttle(ops: readonly AnyOp[]): Promise<Permit | null> | null {
     if (this.#exports.size === 0) return this.#throttleTtls(ops);
     const delayMs = this.#exports.delayOf(ops, (op) =>
@@ -310,15 +317,18 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return waits.length === 0 ? null : Promise.all(waits);
   }
 
+  /** Whether a query reads only past revisions, and so may skip the read barrier. */
   isHistorical(query: AnyQuery): boolean {
     if (!isShardCall(query)) return this.#plain.isHistorical(query);
     return query[0] === ShardKind.routed && this.#hostedAt(query)?.host.isHistorical(query[RoutedAt.inner]) === true;
   }
 
+  /** Whether a query overtakes the leader's backlog, as a keep-alive must. */
   isUrgent(query: AnyQuery): boolean {
     return this.#plain.isUrgent((query[0] === ShardKind.routed ? query[RoutedAt.inner] : query) as Query);
   }
 
+  /** Answers an urgent query ahead of the backlog, or returns undefined if it cannot. */
   answerEarly(query: AnyQuery): QueryResult | undefined {
     if (!isShardCall(query)) return this.#plain.answerEarly(query as Query);
     return query[0] === ShardKind.routed
@@ -326,6 +336,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       : undefined;
   }
 
+  /** Answers a query. If `mayHold` is false, only a long poll may be kept waiting. */
   answer(query: AnyQuery, caller: Caller | undefined, mayHold?: boolean): unknown {
     // Each watch begins with a query for changes. Delay that query while the group is about to become sharded, because
     // a client cannot transfer an open watch stream from the plain store to a shard. `ASK_AGAIN` makes the client
@@ -367,7 +378,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return { ...slot, store: slot.store as KvStore };
   }
 
-  #confirmationsIf(needsVote = false): Confirmations | undefined {
+  #confirmationsForExport(needsVote = false): Confirmations | undefined {
     return needsVote && supports(this.#plain.context.clusterVersion(), "confirmedMoves")
       ? this.#confirmations
       : undefined;
@@ -376,7 +387,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   /** Delays the read of a part while the other replicas must first confirm the export (confirmations.ts). */
   #prepareExport([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): Promise<unknown> | null {
     const store = this.#exportable(shard, epoch)?.store;
-    const confirmations = this.#confirmationsIf(needsVote);
+    const confirmations = this.#confirmationsForExport(needsVote);
     if (store === undefined || confirmations === undefined) return null;
     if (offset === 0 && this.#exports.voteOn(store) === undefined) return confirmations.begin(store, shard, epoch);
     confirmations.announceCommits();
@@ -386,7 +397,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   #export([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): ExportPart | Outcome {
     const slot = this.#exportable(shard, epoch);
     if (slot === undefined) return Outcome.moved;
-    return this.#confirmationsIf(needsVote)?.refusalOf(slot.store) ?? this.#exports.read(slot, offset, maxBytes);
+    return this.#confirmationsForExport(needsVote)?.refusalOf(slot.store) ?? this.#exports.read(slot, offset, maxBytes);
   }
 }
 

@@ -19,7 +19,7 @@ import { emptySnapshot } from "./transfer.js";
 /** The identity of the new store, and the new addresses and the identity of every group in the backup. */
 export interface NewStore extends StoreIdentity {
   readonly groups: ReadonlyMap<string, ShardGroup>;
-  /** Returns the keys to leave out of a restored store. A restore that skips missed jobs drops their progress keys. */
+  /** Returns the keys that the restore leaves out of a store. */
   readonly droppedFrom: (store: KvStore) => ReadonlySet<string>;
 }
 
@@ -55,7 +55,7 @@ export function highestNumberIn(group: GroupStore): number {
   return highest;
 }
 
-const servingIn = ({ slots }: SavedGroup): number => [...slots.values()].filter((s) => s.state === "serving").length;
+const countServing = ({ slots }: SavedGroup): number => [...slots.values()].filter((s) => s.state === "serving").length;
 
 /** A sharded store as the groups of a backup have it. */
 export class SavedStore {
@@ -97,7 +97,7 @@ export class SavedStore {
       // A group that has left keeps its name, which another group may have taken since. Of two such groups, the one
       // that serves more shards counts.
       const namesake = this.members.get(name);
-      if (id === state.store.id && (namesake === undefined || servingIn(namesake) <= servingIn(group))) {
+      if (id === state.store.id && (namesake === undefined || countServing(namesake) <= countServing(group))) {
         this.members.set(name, group);
       }
     }
@@ -137,8 +137,8 @@ export class SavedStore {
    * Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its
    * shards.
    *
-   * `whole` supplies the group's data. `group` only says which group it is, and must be the very object that was passed
-   * to `find`. The two differ if the caller passed an outline there (`outlineOf`), and has now loaded the data.
+   * @param whole The group with its data.
+   * @param group The object that stood for this group in the call of `find`: its outline (`outlineOf`), or `whole`.
    */
   snapshotOf(whole: GroupStore, next: NewStore, group: SavedGroup = whole): Iterable<Uint8Array> {
     const { id, floor, address } = next;
@@ -147,7 +147,9 @@ export class SavedStore {
     if (name === undefined && group !== this.mapGroup) return plain;
 
     const slots = new Map<number, SavedSlot>();
-    if (group === this.mapGroup) slots.set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store: this.#map(next) });
+    if (group === this.mapGroup) {
+      slots.set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store: this.#buildMap(next) });
+    }
     if (name === undefined) return groupSnapshot(plain, null, slots);
     // With these slots the group refuses an old placement at once, instead of waiting for the shard to arrive.
     for (const { shard } of this.state.placements) slots.set(shard, { epoch: floor - 1, state: "gone" });
@@ -167,7 +169,7 @@ export class SavedStore {
    * Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the
    * newest.
    */
-  #map({ id, floor, address, groups: groupsWithIdentity }: NewStore): KvStore {
+  #buildMap({ id, floor, address, groups: groupsWithIdentity }: NewStore): KvStore {
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();
     void map.restore(emptySnapshot(floor));

@@ -49,13 +49,12 @@ export class ShardServer extends KVServerBase {
   /** @internal Use `startShardServer`. */
   constructor({ shardOf, ...options }: ShardServerOptions) {
     const group = new GroupStore(savedHistoryOf(options), maxReplyBytesOf(options), shardOf);
-    // A guard authorizes calls. `options.guard` is the user's, and `plain` is its form for the unsharded store.
-    // `withShards` extends it to routed calls. Checks of a lease's owner need the leader to have applied all entries
-    // of earlier leaders.
+    // The guard can tell who owns a lease only once the leader has applied all entries of earlier leaders.
     const hasCaughtUp = (): boolean => this.hasCaughtUpAsLeader;
     super(options, group, {
       isCommand: isShardCommand,
       isQuery: isShardQuery,
+      // A guard authorizes calls. `plain` is the user's guard for the unsharded store. Extend it to routed calls.
       guard: (plain) => (options.guard === undefined ? plain : withShards(plain, options.guard, group, hasCaughtUp)),
     });
 
@@ -65,7 +64,7 @@ export class ShardServer extends KVServerBase {
     // A host handles requests outside the state machine. `this.host` is the base class's, for the unsharded store. The
     // shard host wraps it, and takes its place as the service's handler.
     this.#shardHost = new ShardHost(this.host, group, options, () => this.#report());
-    // The base class declares only plain commands, queries and results.
+    // The cast is needed because the base class declares only unsharded commands, queries and results.
     this[HANDLERS].host = this.#shardHost as never;
     this.#shardHost.diskRoom = () => this.diskRoom?.() ?? Infinity;
 
@@ -97,6 +96,8 @@ export class ShardServer extends KVServerBase {
 
   /** In a group with shards, the figures are sums over them. */
   override status(): KVServerStatus {
+    // These two fields are optional in the status, so they need a start value. `uncountedBytes` is the memory that long
+    // text values take beyond what `bytes` counts for them.
     const status = { uncountedBytes: 0, expiryLagMs: 0, ...super.status() };
     for (const { host } of this.#shardHost.hosted.values()) {
       status.expiryLagMs = Math.max(status.expiryLagMs, host.expiryLagMs);
@@ -158,7 +159,9 @@ export class ShardServer extends KVServerBase {
    */
   #snapshotSoon(movedBytes: number): void {
     const { maxRaftState, runtime } = this.#options;
+    // A negative threshold turns snapshots off.
     if (maxRaftState < 0) return;
+
     this.#movedBytes += movedBytes;
     if (this.#snapshotTimer !== undefined) runtime.clock.clearTimeout(this.#snapshotTimer);
     this.#snapshotTimer = runtime.clock.setTimeout(() => {
@@ -185,6 +188,7 @@ export class ShardServer extends KVServerBase {
       hasPlainData,
       partBytes: this.#shardHost.partBytes,
       clusterVersion: this.versions.cluster,
+      // `shards()` has the sizes in this group. A mover needs those in a target of any cluster version (sizes.ts).
       shards: this.shards().map((report) => {
         const store = this.group.slots.get(report.shard)?.store;
         return store === undefined ? report : { ...report, ...sizesOf(store) };

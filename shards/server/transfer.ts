@@ -1,9 +1,14 @@
 // The two ends of a shard's copy between groups: `Export` encodes it at the owner, and `Arrival` decodes it at the
-// target. The shard is sent as one byte stream of chunks, each after its length: first those of its store's snapshot.
-// In a live move, during which the owner keeps serving, an empty chunk may follow, and then chunks of the writes that
-// the owner has applied since the snapshot. Parts are addressed by offset, so they fit any limit on log entries,
-// whatever the size of a value. A running CRC-32 is computed as each chunk is encoded, and every part carries it to the
-// target's log.
+// target. The shard is one byte stream of *frames*. A frame is a length, followed by a *chunk* of that many bytes:
+//
+//     | snapshot | snapshot | ... | empty | writes | writes | ...
+//
+// The empty chunk and the writes occur only in a live move, during which the owner keeps serving. They are the writes
+// that the owner has applied since the snapshot.
+//
+// The mover copies the stream in *parts*, which are byte ranges and ignore the frames. So a part fits any limit on log
+// entries, whatever the size of a value. A running CRC-32 is computed as each frame is encoded, and every part carries
+// it to the target's log.
 //
 // So that a live copy catches up, exports.ts delays writers that outrun it, by up to 0.5 s a request.
 
@@ -39,8 +44,8 @@ export function emptySnapshot(floor: number): Iterable<Uint8Array> {
   return rebasedSnapshot(store, floor, new Set());
 }
 
-/** One chunk after its length. The checksums are those of the stream before and after it, from when it was encoded. */
-interface Piece {
+/** `before` and `after` are the stream's checksums up to the frame's start and end, from when it was encoded. */
+interface Frame {
   readonly offset: number;
   readonly bytes: Uint8Array;
   readonly before: number;
@@ -59,7 +64,7 @@ export class Export {
   #snapshot: Iterator<Uint8Array> | null;
   readonly #unencoded = new Queue<{ changes: Changes; bytes: number }>();
   #hasChanges = false;
-  readonly #pieces: Piece[] = [];
+  readonly #frames: Frame[] = [];
   #length = 0;
 
   constructor(id: string, chunks: Iterable<Uint8Array>) {
@@ -89,18 +94,18 @@ export class Export {
 
   /**
    * Returns a part, which is shorter than `maxBytes` if the stream has no more yet. `isFrozen` says that no write will
-   * follow. Returns `damaged` if the kept bytes fail their checksum, because a target below cluster version 3 would not
-   * notice.
+   * follow. Returns `damaged` if the kept bytes fail their checksum. The check cannot be left to the target, which
+   * verifies checksums only from cluster version 3 on.
    */
   read(offset: number, maxBytes: number, isFrozen = true): ExportPart | Outcome {
     this.encodeBeyond(offset + maxBytes);
     const end = Math.min(offset + maxBytes, this.#length);
-    const first = this.#pieces.findLastIndex((piece) => piece.offset <= offset);
-    const last = this.#pieces.findLastIndex((piece) => piece.offset < end);
+    const first = this.#frames.findLastIndex((frame) => frame.offset <= offset);
+    const last = this.#frames.findLastIndex((frame) => frame.offset < end);
 
     const slices: Uint8Array[] = [];
-    for (const { bytes, before, after, offset: at } of this.#pieces.slice(first, last + 1)) {
-      // Verify a piece only in the part in which it ends, so that a piece that spans many parts is hashed once.
+    for (const { bytes, before, after, offset: at } of this.#frames.slice(first, last + 1)) {
+      // Verify a frame only in the part in which it ends, so that a frame that spans many parts is hashed once.
       if (at + bytes.length <= end && extendChecksum(before, bytes) !== after) return Outcome.damaged;
       slices.push(bytes.subarray(Math.max(0, offset - at), end - at));
     }
@@ -116,9 +121,9 @@ export class Export {
   }
 
   #checksumAt(offset: number): number {
-    const piece = this.#pieces.findLast((each) => each.offset <= offset);
-    if (piece === undefined || offset === this.#length) return piece?.after ?? 0;
-    return extendChecksum(piece.before, piece.bytes.subarray(0, offset - piece.offset));
+    const frame = this.#frames.findLast((each) => each.offset <= offset);
+    if (frame === undefined || offset === this.#length) return frame?.after ?? 0;
+    return extendChecksum(frame.before, frame.bytes.subarray(0, offset - frame.offset));
   }
 
   /** Returns false if there is nothing to encode. */
@@ -143,8 +148,8 @@ export class Export {
     const bytes = new Uint8Array(LENGTH_BYTES + chunk.length);
     new DataView(bytes.buffer).setUint32(0, chunk.length);
     bytes.set(chunk, LENGTH_BYTES);
-    const before = this.#pieces.at(-1)?.after ?? 0;
-    this.#pieces.push({ offset: this.#length, bytes, before, after: extendChecksum(before, bytes) });
+    const before = this.#frames.at(-1)?.after ?? 0;
+    this.#frames.push({ offset: this.#length, bytes, before, after: extendChecksum(before, bytes) });
     this.#length += bytes.length;
   }
 }
@@ -207,14 +212,15 @@ export class Arrival {
     const restored = this.#restored;
     if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !supports(restored.clusterVersion, "shards")) return null;
     if (this.#replayStore === undefined) yield* this.#finishSnapshot();
-    // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each
-    // lease that a client renews gets its whole TTL again, and the other leases keep their remaining time.
+
+    // The terms of the old group mean nothing here. No leader has term 0, so the leases behave as after an election:
+    // each lease that a client renews gets its whole TTL again, and the other leases keep their remaining time.
     restored.keyspace.leases.term = 0;
     return restored;
   }
 
   *#finishSnapshot(): Steps {
-    // Each call of `finish` does one step of the clean-up, and returns true while more remains.
+    // `RestoredState.finish` does one step of the clean-up, and returns whether more steps remain.
     while (this.#restored.finish()) if (mustPause()) yield;
   }
 
@@ -244,18 +250,18 @@ export class Arrival {
   }
 
   #take(length: number): Uint8Array {
-    const pieces: Uint8Array[] = [];
+    const slices: Uint8Array[] = [];
     for (let left = length; left > 0;) {
       const part = this.#unread.at(0) as Uint8Array;
-      const piece = part.subarray(this.#skipped, this.#skipped + left);
-      pieces.push(piece);
-      left -= piece.length;
-      this.#skipped += piece.length;
+      const slice = part.subarray(this.#skipped, this.#skipped + left);
+      slices.push(slice);
+      left -= slice.length;
+      this.#skipped += slice.length;
       if (this.#skipped < part.length) break;
       this.#unread.shift();
       this.#skipped = 0;
     }
     this.#unreadBytes -= length;
-    return concatBytes(pieces);
+    return concatBytes(slices);
   }
 }
