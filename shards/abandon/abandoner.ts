@@ -16,15 +16,15 @@
 // only cut off still serves clients with the old map, so the operator must switch it off first.
 
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
-import { randomToken, supports } from "../../service/internal.js";
+import { randomToken } from "../../service/internal.js";
 import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import type { ShardGroup } from "../config.js";
 import { MoveBlockedError } from "../errors.js";
 import { groupsOf, ShardMap, type Placement, type ShardMapState } from "../map.js";
-import { Copy } from "../mover/copy.js";
+import { Copy, installCommand } from "../mover/copy.js";
 import { Groups } from "../mover/groups.js";
 import type { ShardOptions } from "../options.js";
-import { Outcome, ShardKind, type ExportPart, type InstallResult } from "../protocol.js";
+import { Outcome, ShardKind, type ExportPart, type InstallResult, type Member } from "../protocol.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
 import type { AbandonPlan, Fate } from "./plan.js";
 import { keyOf, Records } from "./records.js";
@@ -51,6 +51,14 @@ export interface AbandonRun {
   readonly onPlaced: (fate: Fate) => void;
 }
 
+/** A run after it has fenced the lost group. `state` is the map at that time, and `groups` are its groups by name. */
+interface FencedRun extends Pick<AbandonRun, "state" | "group" | "floor" | "onPlaced"> {
+  readonly groups: ReadonlyMap<string, ShardGroup>;
+}
+
+/** The fate of a shard that must be installed at a new group. */
+type InstallFate = Extract<Fate, { readonly to: string }>;
+
 /** Reads one part of a shard's byte stream, from a live group or from a backup. */
 type ReadPart = (offset: number, maxBytes: number) => ExportPart | Outcome | Promise<ExportPart | Outcome>;
 
@@ -61,7 +69,8 @@ export class Abandoner {
   readonly #options: ShardOptions;
   readonly #map: ShardMap;
   readonly #records: Records;
-  readonly #groups: Groups;
+  /** The connections to the groups. */
+  readonly #links: Groups;
   /** The signal and timeout of the calls to the map, and of those to the groups. */
   readonly #mapOptions: CallOptions;
   readonly #groupOptions: CallOptions;
@@ -70,7 +79,7 @@ export class Abandoner {
     this.#options = options;
     this.#map = new ShardMap(options.map);
     this.#records = new Records(options.map);
-    this.#groups = new Groups(options);
+    this.#links = new Groups(options);
     this.#mapOptions = call;
     this.#groupOptions = { ...call, timeoutMs: REQUEST_MS };
   }
@@ -80,7 +89,7 @@ export class Abandoner {
    * has changed, so that it needs a new plan.
    */
   async run({
-    state: before,
+    state: plannedState,
     group,
     plan: { fates, claims = [] },
     floor,
@@ -88,77 +97,62 @@ export class Abandoner {
     onFenced,
     onPlaced,
   }: AbandonRun): Promise<boolean> {
-    const targets = groupsOf(before);
     // A claim reserves disk space for one shard at the group that will get it.
-    for (const { to, report, ...shardAndBytes } of claims) {
-      await this.#groups.claim(
-        targets.get(to) as ShardGroup,
-        report,
-        { ...shardAndBytes, epoch: floor + 1 },
-        this.#groupOptions,
-      );
+    const plannedGroups = groupsOf(plannedState);
+    for (const { to, report, shard, bytes } of claims) {
+      const target = plannedGroups.get(to) as ShardGroup;
+      await this.#links.claim(target, report, { shard, bytes, epoch: floor + 1 }, this.#groupOptions);
     }
 
-    if (!(await this.#records.fence(before, group, floor, fates, this.#mapOptions))) return false;
+    const isFenced = await this.#records.fence(plannedState, group, floor, fates, this.#mapOptions);
+    if (!isFenced) return false;
     onFenced();
     const state = await this.#readUnlessTakenOver(group, floor);
-    const groups = groupsOf(state);
-    let areAllPlaced = true;
+    const run: FencedRun = { state, groups: groupsOf(state), group, floor, onPlaced };
 
-    // Installs a shard at its new group, and then points the map there. If either step fails, the run goes on with the
-    // other shards, but clears `areAllPlaced`, so that the caller makes a new plan.
-    const place = async (fate: Fate & { readonly to: string }, read: ReadPart): Promise<void> => {
-      const { shard } = fate.placement;
-      const owner = groups.get(fate.to);
-      const placement = state.placements[shard] as Placement;
-      // The fence has raised the epoch of a refilled shard to `floor`. Any other change means that the plan is stale.
-      const isPlanned = placement.epoch === (fate.kind === "refill" ? floor : fate.placement.epoch);
-      const isPlaced =
-        isPlanned &&
-        owner !== undefined &&
-        (await this.#install(state, owner, shard, floor + 1, read)) &&
-        (await this.#records.place(state, group, placement, { owner, epoch: floor + 1 }, this.#mapOptions));
-      if (isPlaced) return onPlaced(fate);
-
-      // This read serves only to throw if the failure was caused by another command that has taken over.
-      await this.#readUnlessTakenOver(group, floor);
-      areAllPlaced = false;
-    };
-
-    const streamOf = (chunks: Iterable<Uint8Array>): ReadPart => {
-      const stream = new Export(randomToken(this.#options.runtime), chunks);
-      return (offset, maxBytes) => stream.read(offset, maxBytes);
-    };
-
-    // A move away from the lost group may only need its last steps ("complete"). A shard that was moving to the lost
-    // group goes to a third one ("divert"). The shards that only the lost group had come last, from the backup or
-    // empty ("refill").
+    // If a shard cannot be placed, the run goes on with the others, and then asks for a new plan.
+    const wasPlaced: boolean[] = [];
+    const refills = new Map<number, InstallFate>();
     for (const fate of fates) {
-      if (fate.kind === "complete") {
-        await this.#complete(state, fate.placement);
-      } else if (fate.kind === "divert") {
-        await place(fate, await this.#freeze(state, fate.placement));
+      switch (fate.kind) {
+        case "complete":
+          await this.#complete(state, fate.placement);
+          break;
+        case "divert": {
+          const readFromOwner = await this.#freeze(state, fate.placement);
+          wasPlaced.push(await this.#place(run, fate, readFromOwner));
+          break;
+        }
+        case "refill":
+          refills.set(fate.placement.shard, fate);
+          break;
+        case "cancel":
+        case "undecided":
+          // The fence has cancelled the move of a "cancel". The caller does not run a plan that has an "undecided".
+          break;
       }
     }
 
-    // Index the refills by shard. Those that the backup has are placed first, and the remaining ones start empty.
-    const refills = new Map(fates.flatMap((fate) => (fate.kind === "refill" ? [[fate.placement.shard, fate]] : [])));
+    // The shards that only the lost group had come last: first those in the backup, and then the others, empty.
     await saved?.([...refills.keys()], async (shard, store) => {
-      // The snapshot's revisions are raised to `floor`. The empty set says that no key is left out.
-      await place(refills.get(shard) as Fate & { to: string }, streamOf(rebasedSnapshot(store, floor, new Set())));
+      const fate = refills.get(shard) as InstallFate;
+      const snapshot = rebasedSnapshot(store, floor, /* keys to leave out */ new Set());
+      wasPlaced.push(await this.#place(run, fate, this.#readerOf(snapshot)));
       refills.delete(shard);
     });
-    for (const fate of refills.values()) await place(fate, streamOf(emptySnapshot(floor)));
+    for (const fate of refills.values()) {
+      wasPlaced.push(await this.#place(run, fate, this.#readerOf(emptySnapshot(floor))));
+    }
 
     // A move that was to be completed is unfinished if the lost group still owns its shard.
     const { placements } = await this.#map.read(this.#mapOptions);
     const isUnfinishedMove = ({ kind, placement }: Fate): boolean =>
       kind === "complete" && placements[placement.shard]?.owner?.name === group.name;
-    return areAllPlaced && !fates.some(isUnfinishedMove);
+    return !wasPlaced.includes(false) && !fates.some(isUnfinishedMove);
   }
 
   close(): Promise<void> {
-    return this.#groups.close();
+    return this.#links.close();
   }
 
   /**
@@ -171,13 +165,49 @@ export class Abandoner {
     throw new KvraftError("BUSY", `another command is abandoning group ${group.name}, and has taken over`);
   }
 
+  /** Installs a shard at its new group, and then points the map there. Returns false if that needs a new plan. */
+  async #place(
+    { state, groups, group, floor, onPlaced }: FencedRun,
+    fate: InstallFate,
+    read: ReadPart,
+  ): Promise<boolean> {
+    const { shard } = fate.placement;
+    const placement = state.placements[shard] as Placement;
+    const owner = groups.get(fate.to);
+    const epoch = floor + 1;
+
+    // The fence has raised the epoch of a refilled shard to `floor`. Any other change means that the plan is stale.
+    const expectedEpoch = fate.kind === "refill" ? floor : fate.placement.epoch;
+    if (placement.epoch === expectedEpoch && owner !== undefined) {
+      const isInstalled = await this.#install(state, owner, shard, epoch, read);
+      const isPlaced =
+        isInstalled && (await this.#records.place(state, group, placement, { owner, epoch }, this.#mapOptions));
+      if (isPlaced) {
+        onPlaced(fate);
+        return true;
+      }
+    }
+
+    // This read serves only to throw if the failure was caused by another command that has taken over.
+    await this.#readUnlessTakenOver(group, floor);
+    return false;
+  }
+
+  #readerOf(snapshot: Iterable<Uint8Array>): ReadPart {
+    const stream = new Export(randomToken(this.#options.runtime), snapshot);
+    return (offset, maxBytes) => stream.read(offset, maxBytes);
+  }
+
   /** Takes the last steps of a move whose target has the whole shard. The mover would wait for the lost owner first. */
   async #complete(state: ShardMapState, placement: Placement): Promise<void> {
     const { shard, epoch, phase } = placement;
 
     // Only a live move, which copies while the owner serves, has a phase. In any other move the target serves as soon
     // as it has the shard, so only the map must change.
-    if (phase === undefined) return void (await this.#map.finish(placement, undefined, this.#mapOptions));
+    if (phase === undefined) {
+      await this.#map.finish(placement, undefined, this.#mapOptions);
+      return;
+    }
 
     // Decide the move for the target, so that it can no longer be cancelled. A mover may have decided or ended it
     // first.
@@ -188,7 +218,7 @@ export class Abandoner {
     // Make the target serve the shard, and then point the clients there.
     const to = now.to as ShardGroup;
     const activate = [ShardKind.activate, [state.store.id, to.name], shard, epoch + 1] as const;
-    if ((await this.#groups.submit(to, activate, this.#groupOptions)) !== Outcome.done) {
+    if ((await this.#links.submit(to, activate, this.#groupOptions)) !== Outcome.done) {
       throw new MoveBlockedError(`group ${to.name} no longer has shard ${shard}`);
     }
     await this.#map.finish(placement, "published", this.#mapOptions);
@@ -197,34 +227,28 @@ export class Abandoner {
   /** Stops a shard's reads and writes at its owner, and returns the function that reads its data from there. */
   async #freeze(state: ShardMapState, { shard, owner, epoch }: Placement): Promise<ReadPart> {
     const group = owner as ShardGroup;
-    await this.#groups.submit(
-      group,
-      [ShardKind.freeze, [state.store.id, group.name], shard, epoch],
-      this.#groupOptions,
-    );
+    await this.#links.submit(group, [ShardKind.freeze, [state.store.id, group.name], shard, epoch], this.#groupOptions);
     return (offset, maxBytes) =>
-      this.#groups.query(group, [ShardKind.export, shard, epoch, offset, maxBytes], this.#groupOptions);
+      this.#links.query(group, [ShardKind.export, shard, epoch, offset, maxBytes], this.#groupOptions);
   }
 
   /** Copies a shard to the group `to`. Returns false if the copy was interrupted, or that group has a newer copy. */
   async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: ReadPart): Promise<boolean> {
-    const member = [state.store.id, to.name] as const;
-    const { shards, partBytes, clusterVersion = 0 } = await this.#groups.enroll(state, to, this.#groupOptions);
+    // Enrolling makes the group a member of this store, unless it is one, and returns its report.
+    const { shards, partBytes, clusterVersion = 0 } = await this.#links.enroll(state, to, this.#groupOptions);
+    const member: Member = [state.store.id, to.name];
+
     const old = shards.find((each) => each.shard === shard);
     if (old !== undefined && old.epoch > epoch) return false;
     // An earlier command, or a move from the lost group, has left a copy that no client has used.
     if (old?.state === "serving" && old.epoch < epoch) {
-      await this.#groups.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#groupOptions);
+      await this.#links.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#groupOptions);
     }
 
     const attempt = (old?.attempt ?? 0) + 1;
-    const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
-      const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;
-      const [, checksum] = checksums ?? [];
-      const isChecked = checksum !== undefined && supports(clusterVersion, "transferChecksums");
-      // The last field is `isLive`: false lets the shard serve as soon as it is installed.
-      return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#groupOptions);
-    };
+    const destination = { member, clusterVersion, shard, epoch, attempt, isLive: false };
+    const install = (offset: number, part: ExportPart): Promise<InstallResult> =>
+      this.#links.submit(to, installCommand(destination, offset, part), this.#groupOptions);
 
     const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });
     return (await copy.finish()) === "installed";

@@ -63,7 +63,7 @@ export function placementsAt({ placements }: ShardMapState, name: string): Place
 /** Returns whether a group has been given up, but the command has ended before all its shards had new owners. */
 export function isHalfAbandoned(state: ShardMapState, name: string): boolean {
   // The command first raises the lost shards to the epoch in its record (the fence), and then gives them away.
-  const fences = (state.abandoned ?? []).flatMap(({ group, epoch }) => (group.name === name ? epoch : []));
+  const fences = (state.abandoned ?? []).filter(({ group }) => group.name === name).map(({ epoch }) => epoch);
   return state.placements.some(({ owner, epoch }) => owner?.name === name && fences.includes(epoch));
 }
 
@@ -85,42 +85,57 @@ export function planAbandon(
   }
 
   const targets = new Targets(remaining, reports);
-  // The shards' groups in the new configuration. Deciding a shard's fate below may change its entry.
-  const shards = [...remaining.shards];
-  const fates = placementsAt(state, name).map((placement): Fate => {
-    const { shard, owner, epoch, to, phase } = placement;
-
-    // The shard was moving to the lost group. Only a live move has a `phase`.
+  const fates: Fate[] = [];
+  // The shards' groups in the new configuration.
+  const owners = [...remaining.shards];
+  for (const placement of placementsAt(state, name)) {
+    const { shard, owner, to, phase } = placement;
     if (owner !== null && owner.name !== name) {
-      if (phase !== undefined) return { kind: "cancel", placement };
-      const size = reports.get(owner.name)?.shards.find((each) => each.shard === shard && each.epoch === epoch);
-      if (size === undefined) return { kind: "undecided", placement, other: owner.name };
-      return { kind: "divert", placement, to: targets.choose(shard, size, owner.name) };
+      fates.push(fateOfIncoming(placement, owner.name, reports, targets));
+      continue;
     }
 
-    // The shard was moving away from the lost group.
-    if (to !== null && to.name !== name && phase !== "cancelled") {
-      const report = reports.get(to.name);
-
-      // Make the new configuration name the move's target. Any other group there would make the mover cancel the move,
-      // and drop what may be the only copy.
-      if (phase === "copying" && remaining.groups.some((group) => group.name === to.name)) shards[shard] = to.name;
-
-      if (report?.shards.some((each) => isWholeCopy(each, placement))) return { kind: "complete", placement };
-      if (report === undefined && !isAbandoned(state, to.name)) return { kind: "undecided", placement, other: to.name };
+    const isLeaving = to !== null && to.name !== name && phase !== "cancelled";
+    const fate = isLeaving ? fateOfLeaving(state, placement, to.name, reports) : null;
+    if (fate === null) {
+      // No other group has the shard.
+      const target = targets.choose(shard, saved.get(shard) ?? NOTHING, null);
+      fates.push({ kind: "refill", placement, to: target });
+      owners[shard] = target;
+      continue;
     }
 
-    // No other group has the shard.
-    shards[shard] = targets.choose(shard, saved.get(shard) ?? NOTHING, null);
-    return { kind: "refill", placement, to: shards[shard] };
-  });
+    // A move in the phase "copying" can still be cancelled, and the mover would do that if the configuration named
+    // another group. It would then drop what may be the only copy. So name the move's target.
+    fates.push(fate);
+    const target = remaining.groups.find((group) => group.name === to?.name);
+    if (phase === "copying" && target !== undefined) owners[shard] = target.name;
+  }
 
-  const isSame = !isMember && shards.every((owner, shard) => owner === remaining.shards[shard]);
+  const isSame = !isMember && owners.every((owner, shard) => owner === remaining.shards[shard]);
   return {
-    config: isSame ? state.config : { ...remaining, number: state.config.number + 1, shards },
+    config: isSame ? state.config : { ...remaining, number: state.config.number + 1, shards: owners },
     fates,
     claims: targets.claims,
   };
+}
+
+/** Decides about a shard that was moving from `owner` to the lost group. */
+function fateOfIncoming(placement: Placement, owner: string, reports: Reports, targets: Targets): Fate {
+  const { shard, epoch, phase } = placement;
+  // Only a live move has a `phase`.
+  if (phase !== undefined) return { kind: "cancel", placement };
+
+  const size = reports.get(owner)?.shards.find((each) => each.shard === shard && each.epoch === epoch);
+  if (size === undefined) return { kind: "undecided", placement, other: owner };
+  return { kind: "divert", placement, to: targets.choose(shard, size, owner) };
+}
+
+/** Decides about a shard that was moving from the lost group to `target`. Returns null if no whole copy survives. */
+function fateOfLeaving(state: ShardMapState, placement: Placement, target: string, reports: Reports): Fate | null {
+  const report = reports.get(target);
+  if (report === undefined) return isAbandoned(state, target) ? null : { kind: "undecided", placement, other: target };
+  return report.shards.some((each) => isWholeCopy(each, placement)) ? { kind: "complete", placement } : null;
 }
 
 /** Returns whether a move's target has all of the shard. The target's copy has the epoch after the owner's. */
@@ -132,40 +147,39 @@ function isAbandoned({ abandoned = [], config }: ShardMapState, name: string): b
   return abandoned.some(({ group }) => group.name === name) && !config.groups.some((group) => group.name === name);
 }
 
-/** The groups that reply, with the capacity that each has left. */
+/** A group that replies, with the capacity that it has left. */
+interface Candidate {
+  readonly name: string;
+  readonly report: GroupReport;
+  freeKeys: number;
+  freeBytes: number;
+  freeHeapBytes: number;
+  freeDiskBytes: number;
+  /** The number of shards that the group is to own. */
+  shardCount: number;
+}
+
+/** Assigns shards to the groups that reply, and keeps account of their capacity. */
 class Targets {
   readonly claims: Claim[] = [];
   readonly #config: ShardConfig;
-  readonly #reports: Reports;
-  /** Each group's free capacity, which `choose` reduces as it assigns shards. */
-  readonly #groups: {
-    readonly name: string;
-    /** The keys that still fit. The next three fields are likewise free bytes: of state, of heap, and of disk. */
-    keys: number;
-    bytes: number;
-    heapBytes: number;
-    diskBytes: number;
-    /** The number of shards that the group is to own. */
-    shards: number;
-  }[];
+  readonly #candidates: Candidate[] = [];
 
   constructor(config: ShardConfig, reports: Reports) {
     this.#config = config;
-    this.#reports = reports;
-    this.#groups = config.groups.flatMap(({ name }) => {
+    for (const { name } of config.groups) {
       const report = reports.get(name);
-      if (report === undefined) return [];
-      const shards = config.shards.filter((owner) => owner === name).length;
-      const { freeKeys, freeBytes, freeHeapBytes = Infinity, freeDiskBytes: diskBytes = Infinity } = report;
-      return {
+      if (report === undefined) continue;
+      this.#candidates.push({
         name,
-        keys: freeKeys ?? Infinity,
-        bytes: freeBytes ?? Infinity,
-        heapBytes: freeHeapBytes,
-        diskBytes,
-        shards,
-      };
-    });
+        report,
+        freeKeys: report.freeKeys ?? Infinity,
+        freeBytes: report.freeBytes ?? Infinity,
+        freeHeapBytes: report.freeHeapBytes ?? Infinity,
+        freeDiskBytes: report.freeDiskBytes ?? Infinity,
+        shardCount: config.shards.filter((owner) => owner === name).length,
+      });
+    }
   }
 
   /**
@@ -174,66 +188,66 @@ class Targets {
    * @throws MoveBlockedError
    */
   choose(shard: number, size: Size, except: string | null): string {
-    const { keys, historyBytes = 0 } = size;
-    // A shard's size in memory depends on its group's cluster version. `countedBy` picks the size for that version.
-    const sizeAt = (name: string): Size => countedBy(this.#reports.get(name), size);
-    const others = this.#groups.filter(({ name }) => name !== except);
-    // An install also frees the disk space of the parts that an interrupted install has left.
-    const diskNeededAt = (name: string): number =>
-      sizeAt(name).bytes + historyBytes - (this.#existingCopyAt(name, shard)?.bytes ?? 0);
+    const candidates = this.#candidates.filter(({ name }) => name !== except);
+    if (candidates.length === 0) throw noGroupError(shard, except);
 
-    // A group has room if the shard fits within each of four limits: disk, heap, keys and bytes. An install replaces
-    // any copy that the group already has, so the memory of that copy counts as free.
-    const withRoom = others.filter((group) => {
-      if (this.#reports.get(group.name)?.isDiskFull || diskNeededAt(group.name) > group.diskBytes) return false;
-      const { bytes, heapBytes = bytes } = sizeAt(group.name);
-      const freed = this.#memoryFreedAt(group.name, shard);
-      const fitsHeap = heapBytes <= Math.max(0, group.heapBytes + (freed.heapBytes ?? 0));
-      return (
-        fitsHeap && keys <= Math.max(0, group.keys + freed.keys) && bytes <= Math.max(0, group.bytes + freed.bytes)
-      );
-    });
+    const withRoom = candidates.filter((each) => hasRoom(each, demandAt(each.report, shard, size)));
+    const configured = withRoom.find(({ name }) => name === this.#config.shards[shard]);
+    const target = configured ?? withRoom.toSorted((a, b) => a.shardCount - b.shardCount)[0];
+    if (target === undefined) throw noRoomError(shard, size);
 
-    const wanted = withRoom.find(({ name }) => name === this.#config.shards[shard]);
-    const target = wanted ?? withRoom.toSorted((a, b) => a.shards - b.shards)[0];
-    if (target !== undefined) {
-      const { bytes, heapBytes = bytes } = sizeAt(target.name);
-      const freed = this.#memoryFreedAt(target.name, shard);
-      const report = this.#reports.get(target.name) as GroupReport;
+    // The claim names the shard's full size, because the group itself subtracts what it already has of the shard.
+    const { name, report } = target;
+    const { needed, freed } = demandAt(report, shard, size);
+    this.claims.push({ shard, bytes: needed.diskBytes, to: name, report });
 
-      // The claim names the shard's full size, because the group itself subtracts what it already has of the shard. The
-      // deductions below are net of that.
-      this.claims.push({ shard, bytes: bytes + historyBytes, to: target.name, report });
-      target.diskBytes -= diskNeededAt(target.name);
-      target.keys -= keys - freed.keys;
-      target.bytes -= bytes - freed.bytes;
-      target.heapBytes -= heapBytes - (freed.heapBytes ?? 0);
-      if (wanted === undefined) target.shards++;
-      return target.name;
-    }
-
-    const join = 'join another group, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
-    if (others.length > 0) {
-      const what = `shard ${shard} has ${keys} keys and ${size.bytes} bytes, and no group has capacity for it`;
-      throw new MoveBlockedError(`${what}; raise maxKeys or maxStateBytes, free disk space, or ${join}`);
-    }
-    const why = except === null ? "" : `, which cannot return to group ${except} below cluster version 3`;
-    throw new MoveBlockedError(`no group replies that could take shard ${shard}${why}; start one, or ${join}`);
+    target.freeKeys -= needed.keys - freed.keys;
+    target.freeBytes -= needed.bytes - freed.bytes;
+    target.freeHeapBytes -= needed.heapBytes - freed.heapBytes;
+    target.freeDiskBytes -= needed.diskBytes - freed.diskBytes;
+    if (configured === undefined) target.shardCount++;
+    return name;
   }
+}
 
-  /**
-   * Returns the memory that an install frees by replacing an existing copy, such as one that an interrupted command has
-   * left. A copy that is still arriving counts as nothing.
-   */
-  #memoryFreedAt(name: string, shard: number): Size {
-    const copy = this.#existingCopyAt(name, shard);
-    return copy === undefined || copy.state === "arriving" ? NOTHING : copy;
-  }
+/** The capacity that the install of a shard needs at a group, and the capacity that it frees there. */
+type Demand = Record<"needed" | "freed", Record<"keys" | "bytes" | "heapBytes" | "diskBytes", number>>;
 
-  /** Returns a group's report of its copy of a shard, whole or partial, if it has one. */
-  #existingCopyAt(name: string, shard: number): ShardReport | undefined {
-    const group = this.#reports.get(name);
-    const copy = group?.shards.find((each) => each.shard === shard);
-    return copy && countedBy(group, copy);
-  }
+function demandAt(group: GroupReport, shard: number, size: Size): Demand {
+  // A shard's size in memory depends on its group's cluster version. `countedBy` picks the size for that version.
+  const { keys, bytes, heapBytes = bytes, historyBytes = 0 } = countedBy(group, size);
+
+  // An install replaces any copy that the group already has, such as one that an interrupted command has left. If that
+  // copy is still arriving, only its disk space counts as freed.
+  const copy = group.shards.find((each) => each.shard === shard);
+  const onDisk = copy === undefined ? NOTHING : countedBy(group, copy);
+  const inMemory = copy?.state === "arriving" ? NOTHING : onDisk;
+  return {
+    needed: { keys, bytes, heapBytes, diskBytes: bytes + historyBytes },
+    freed: { keys: inMemory.keys, bytes: inMemory.bytes, heapBytes: inMemory.heapBytes ?? 0, diskBytes: onDisk.bytes },
+  };
+}
+
+function hasRoom(group: Candidate, { needed, freed }: Demand): boolean {
+  if (group.report.isDiskFull || needed.diskBytes - freed.diskBytes > group.freeDiskBytes) return false;
+
+  // A group that is over a limit has negative capacity, but can still take an empty shard.
+  const fits = (amount: number, free: number): boolean => amount <= Math.max(0, free);
+  return (
+    fits(needed.keys, group.freeKeys + freed.keys) &&
+    fits(needed.bytes, group.freeBytes + freed.bytes) &&
+    fits(needed.heapBytes, group.freeHeapBytes + freed.heapBytes)
+  );
+}
+
+const JOIN_ADVICE = 'join another group, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
+
+function noRoomError(shard: number, { keys, bytes }: Size): MoveBlockedError {
+  const what = `shard ${shard} has ${keys} keys and ${bytes} bytes, and no group has capacity for it`;
+  return new MoveBlockedError(`${what}; raise maxKeys or maxStateBytes, free disk space, or ${JOIN_ADVICE}`);
+}
+
+function noGroupError(shard: number, except: string | null): MoveBlockedError {
+  const why = except === null ? "" : `, which cannot return to group ${except} below cluster version 3`;
+  return new MoveBlockedError(`no group replies that could take shard ${shard}${why}; start one, or ${JOIN_ADVICE}`);
 }

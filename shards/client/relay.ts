@@ -24,7 +24,7 @@ export class Relay implements CallQueue {
   readonly longPoll: boolean;
   readonly isUrgent: boolean;
   /** The call's folder, or its shard if it names that. */
-  readonly place: string | number;
+  readonly folderOrShard: string | number;
   shard = -1;
   /** The queue of a command or a `goesFirst` query. */
   queue: ShardQueue | undefined;
@@ -34,12 +34,12 @@ export class Relay implements CallQueue {
   epoch = 0;
   readonly #router: RelayOwner;
 
-  constructor(router: RelayOwner, call: Call, place: string | number) {
+  constructor(router: RelayOwner, call: Call, folderOrShard: string | number) {
     this.#router = router;
     this.call = call;
     this.longPoll = call.options.longPoll === true;
     this.isUrgent = call.options.isUrgent === true;
-    this.place = place;
+    this.folderOrShard = folderOrShard;
   }
 
   add(call: Call): void {

@@ -45,7 +45,8 @@ export interface RouterOptions extends Omit<ShardOptions, "map"> {
 }
 
 const TICK_MS = 200;
-/** A silent group makes the client read the map after 1, 2 and 4 ticks, and then at this interval. */
+/** A silent group makes the client read the map after these numbers of ticks, and then every `SILENT_TICKS`. */
+const EARLY_SILENT_TICKS = [1, 2, 4];
 const SILENT_TICKS = 8;
 /** The interval if only long polls are waiting, which a healthy group holds for seconds. */
 const SILENT_POLL_TICKS = 25;
@@ -146,20 +147,21 @@ export class Router implements CallRouter {
   describe({ shard, target }: Pick<Relay, "shard" | "target">): readonly LastReply[] {
     const placement = this.#directory.view?.placements[shard];
     if (placement === undefined) return [{ server: "the shard map", said: "no configuration has been read from it" }];
-    const { owner, to, problem } = placement;
 
     // Quote the last replies of the group that has the call. For an unsent call, quote those of the shard's owner,
     // unless the shard is moving.
-    const asked = target ?? (to === null ? this.#targets.get(owner?.name ?? "") : undefined);
-    const replies = asked?.link.pool.lastReplies.describe(this.#options.runtime.clock.now()) ?? [];
+    let quoted = target;
+    if (placement.to === null) quoted ??= this.#targets.get(placement.owner?.name ?? "");
+    const replies = quoted?.link.pool.lastReplies.describe(this.#options.runtime.clock.now()) ?? [];
     if (this.#options.isMap === true) return replies;
+    return [{ server: `shard ${shard}`, said: this.#describePlacement(shard, placement) }, ...replies];
+  }
 
-    const refusal = this.#usable(shard) === undefined ? ', which does not serve it; see "kvraft shards"' : "";
-    const whereabouts =
-      owner === null ? 'no group has it yet; see "kvraft shards"' : `it is in group ${owner.name}${refusal}`;
-    const said =
-      to === null ? whereabouts : `it is moving to group ${to.name}${problem === null ? "" : ` (${problem})`}`;
-    return [{ server: `shard ${shard}`, said }, ...replies];
+  #describePlacement(shard: number, { owner, to, problem }: Placement): string {
+    if (to !== null) return `it is moving to group ${to.name}${problem === null ? "" : ` (${problem})`}`;
+    if (owner === null) return 'no group has it yet; see "kvraft shards"';
+    if (this.#usable(shard) !== undefined) return `it is in group ${owner.name}`;
+    return `it is in group ${owner.name}, which does not serve it; see "kvraft shards"`;
   }
 
   /** Explains a timeout of a call on `key`. The list is empty if the key's group replies normally. */
@@ -192,24 +194,41 @@ export class Router implements CallRouter {
   /** Finds a call's shard, and sends or queues the call. */
   #route(relay: Relay): void {
     const { call } = relay;
-    const shard = (relay.shard = this.#shardAt(relay.place));
-    if (!call.isCommand && call.options.goesFirst !== true) return this.#sendQuery(relay);
+    relay.shard = this.#shardAt(relay.folderOrShard);
+    if (call.isCommand) return this.#routeCommand(relay);
 
-    let queues = this.#queues.get(call.owner);
-    if (queues === undefined) this.#queues.set(call.owner, (queues = new Map<number, ShardQueue>()));
-    const queue = (relay.queue = getOrMake(queues, shard, newQueue));
-    queue.relays.add(relay);
-    const placement = this.#usable(shard);
+    // A `goesFirst` query joins the queue of writes and holds it, so that the later writes wait for its result.
+    if (call.options.goesFirst === true) {
+      const queue = this.#enqueue(relay);
+      queue.isHeld = true;
+    }
+    this.#sendQuery(relay);
+  }
+
+  #routeCommand(relay: Relay): void {
+    const queue = this.#enqueue(relay);
+    const placement = this.#usable(relay.shard);
 
     // A write may follow those in flight only if it goes to the same owner, under the same epoch.
     const mayFollow = !queue.isHeld && (queue.inFlight === 0 || queue.epoch === placement?.epoch);
-    if (call.isCommand && mayFollow && placement !== undefined) return this.#send(relay, placement);
+    if (mayFollow && placement !== undefined) return this.#send(relay, placement);
     queue.isHeld = true;
-    if (call.isCommand) {
-      this.#flush(queue);
-    } else {
-      this.#sendQuery(relay);
+    this.#flush(queue);
+  }
+
+  /** Appends a relay to its client's queue for its shard, and returns that queue. */
+  #enqueue(relay: Relay): ShardQueue {
+    const client = relay.call.owner;
+    let queues = this.#queues.get(client);
+    if (queues === undefined) {
+      queues = new Map<number, ShardQueue>();
+      this.#queues.set(client, queues);
     }
+
+    const queue = getOrMake(queues, relay.shard, newQueue);
+    queue.relays.add(relay);
+    relay.queue = queue;
+    return queue;
   }
 
   /** Returns a shard's placement, unless it has no owner or that owner has refused it. */
@@ -257,7 +276,11 @@ export class Router implements CallRouter {
     }
 
     let client = target.clients.get(call.owner);
-    if (client === undefined) target.clients.set(call.owner, (client = target.link.newClient()));
+    if (client === undefined) {
+      client = target.link.newClient();
+      target.clients.set(call.owner, client);
+    }
+
     const routed = [ShardKind.routed, this.#options.isMap === true ? MAP_SHARD : relay.shard, epoch, call.what];
     relay.inner = client.relay(call.isCommand, routed, call.bytes, relay, this.#innerCallbacks);
 
@@ -301,8 +324,9 @@ export class Router implements CallRouter {
     if (error === RECALLED) return this.#resend(relay);
     if (error === TAKEN_BACK) return;
 
-    // The group's cluster version is too low for this command. The outer client may replace it with another, which the
-    // later commands must not overtake. In that case `onTooNew` takes those commands back, to submit them again.
+    // A VersionError means that the group's cluster version is too low for this command. If the command is the commit
+    // of a transaction, the transaction runs again, and the later commands must not overtake it. So the outer client
+    // gets a function with which it can take them back.
     if (error instanceof VersionError) relay.call.owner.onTooNew(relay.call, () => this.#takeBackUnsent(relay));
     this.#failCall(relay, error);
   }
@@ -345,12 +369,15 @@ export class Router implements CallRouter {
   #finish(relay: Relay): void {
     const { queue } = relay;
 
-    // Remove the relay from whichever of the two sets has it. Both are usually empty.
-    if (this.#awaitingMap.size + this.#waiting.size > 0 && !this.#awaitingMap.delete(relay)) {
-      this.#waiting.delete(relay);
-    }
-    if (queue === undefined || !queue.relays.delete(relay)) return;
+    // Both sets are usually empty, and the test of their size saves a lookup for every call.
+    if (this.#awaitingMap.size > 0) this.#awaitingMap.delete(relay);
+    if (this.#waiting.size > 0) this.#waiting.delete(relay);
+
+    if (queue === undefined) return;
+    const wasQueued = queue.relays.delete(relay);
+    if (!wasQueued) return;
     if (queue.relays.size > 0) return this.#flush(queue);
+
     this.#waiting.delete(queue);
     this.#queues.get(relay.call.owner)?.delete(relay.shard);
   }
@@ -362,13 +389,7 @@ export class Router implements CallRouter {
     const { view } = this.#directory;
     if (view === null) return this.#awaitingMap.size + this.#waiting.size > 0;
 
-    // A refusal holds while the shard moves. Without a move, the group may have been restored, so it is worth another
-    // try.
-    const now = this.#options.runtime.clock.now();
-    for (const [shard, { epoch, at }] of this.#refused) {
-      const placement = view.placements[shard];
-      if (placement?.epoch !== epoch || (placement.to === null && now - at >= REFUSED_MS)) this.#refused.delete(shard);
-    }
+    this.#expireRefusals(view.placements);
 
     const groups = groupsOf(view);
     const isRestored = this.#storeId !== undefined && this.#storeId !== view.store?.id;
@@ -391,16 +412,30 @@ export class Router implements CallRouter {
     return this.#waiting.size > 0;
   }
 
+  /**
+   * Forgets the refusals of epochs that the map has left behind. A refusal of the current epoch holds while the shard
+   * moves. Without a move, the group may have been restored, so it is worth another try after a pause.
+   */
+  #expireRefusals(placements: readonly Placement[]): void {
+    const now = this.#options.runtime.clock.now();
+    for (const [shard, { epoch, at }] of this.#refused) {
+      const placement = placements[shard];
+      const isWorthRetry = placement?.to === null && now - at >= REFUSED_MS;
+      if (placement?.epoch !== epoch || isWorthRetry) this.#refused.delete(shard);
+    }
+  }
+
   /** Takes back from a group the calls whose shard has left it, as far as that is safe. */
   #recall(target: Target, placements: readonly Placement[]): void {
     const { runtime, inDoubtMs = LEAVE_GRACE_MS } = this.#options;
     const isOverdue = runtime.clock.now() - (target.leftAt ?? Infinity) >= inDoubtMs;
 
-    // To abandon a group is to give it up as lost, which raises its shards to a "fence" epoch. A write is lost with the
-    // group if it was sent at or below a fence that its shard has since reached. A reply to it would mean nothing.
+    // An operator can abandon a group, that is, give it up as lost. The map then records a "fence": an epoch to which
+    // it raises the group's shards. A write is lost with the group if its shard has reached the fence since it was
+    // sent.
     const fences = (this.#directory.view?.abandoned ?? []).filter(({ group }) => group.name === target.link.name);
-    const isAbandoned = (sentEpoch: number, placement: Placement | undefined): boolean =>
-      fences.some(({ epoch }) => sentEpoch <= epoch && epoch <= (placement?.epoch ?? 0));
+    const isAbandoned = (sentEpoch: number, currentEpoch = 0): boolean =>
+      fences.some((fence) => sentEpoch <= fence.epoch && fence.epoch <= currentEpoch);
 
     // Queries and unsent writes go to the new owner. A sent write may have been applied, so it waits for its reply. It
     // fails once its group is abandoned, or left the store `inDoubtMs` ago.
@@ -408,7 +443,7 @@ export class Router implements CallRouter {
       if (inner === undefined || placements[shard]?.epoch === epoch) continue;
       if (!call.isCommand || !inner.wasSent) {
         endEarly(inner, () => RECALLED);
-      } else if (isOverdue || isAbandoned(epoch, placements[shard])) {
+      } else if (isOverdue || isAbandoned(epoch, placements[shard]?.epoch)) {
         endEarly(inner, () => new GroupLeftError(call.options.name ?? "the call", target.link.name));
       }
     }
@@ -422,6 +457,8 @@ export class Router implements CallRouter {
       if (relay.target === undefined) this.#failCall(relay, error);
     }
   }
+
+  // ---- connections and the timer ------------------------------------------------------------------------------------
 
   #openTarget(group: ShardGroup): Target {
     const target = new Target(new GroupLink(group, this.#options, ROUTED_GATE));
@@ -449,27 +486,34 @@ export class Router implements CallRouter {
     this.#closing.add(closing);
   }
 
-  /** Reads the map again if a group is silent, because it may have been switched off after its shards left. */
+  /** Runs while any call is pending. Once none is, the router stops reading the map too. */
   readonly #tick = (): void => {
     const [waiter] = this.#awaitingMap.size > 0 ? this.#awaitingMap : this.#waiting;
+    this.#countWaitingTick(waiter);
+
     let isBusy = waiter !== undefined;
-    this.#waitingTicks = isBusy ? this.#waitingTicks + 1 : 0;
-    if (waiter !== undefined && this.#waitingTicks === WAITING_MS / TICK_MS) this.#reportWaiting(waiter);
     for (const target of this.#targets.values()) {
       if (target.relays.size === 0) continue;
       isBusy = true;
-      const ticks = target.silentTicks++;
-      const hasRequests = target.relays.size > target.longPolls;
-      // The divisors of `SILENT_TICKS` are the early ticks 1, 2 and 4, and its multiples are the later ones.
-      const isDue = hasRequests
-        ? ticks % SILENT_TICKS === 0 || SILENT_TICKS % ticks === 0
-        : ticks % SILENT_POLL_TICKS === 0;
-      if (ticks > 0 && isDue) this.#directory.refresh();
+      // A silent group may have been switched off after its shards left, which the map would show.
+      const isDue = isMapReadDue(target);
+      target.silentTicks++;
+      if (isDue) this.#directory.refresh();
     }
 
     this.#timer = isBusy ? this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS) : undefined;
     if (!isBusy) this.#directory.stop();
   };
+
+  /** Tells the user once when calls have been waiting for the map or for an owner for `WAITING_MS`. */
+  #countWaitingTick(waiter: Relay | ShardQueue | undefined): void {
+    if (waiter === undefined) {
+      this.#waitingTicks = 0;
+      return;
+    }
+    this.#waitingTicks++;
+    if (this.#waitingTicks === WAITING_MS / TICK_MS) this.#reportWaiting(waiter);
+  }
 
   #reportWaiting(waiter: Relay | ShardQueue): void {
     const [relay] = waiter instanceof ShardQueue ? waiter.relays : [waiter];
@@ -480,6 +524,12 @@ export class Router implements CallRouter {
 }
 
 const newQueue = (): ShardQueue => new ShardQueue();
+
+function isMapReadDue({ silentTicks, relays, longPolls }: Target): boolean {
+  if (silentTicks === 0) return false;
+  if (relays.size <= longPolls) return silentTicks % SILENT_POLL_TICKS === 0;
+  return EARLY_SILENT_TICKS.includes(silentTicks) || silentTicks % SILENT_TICKS === 0;
+}
 
 function drain<T>(set: Set<T>): T[] {
   const all = [...set];

@@ -1,9 +1,9 @@
 // The copy step of a shard's move. It reads the shard's export (its snapshot and later writes, as one byte stream) from
 // the owning group in parts, and installs each part at the target group.
 
-import { extendChecksum } from "../../service/internal.js";
+import { extendChecksum, supports } from "../../service/internal.js";
 import { MoveBlockedError } from "../errors.js";
-import { Outcome, type ExportPart, type InstallResult } from "../protocol.js";
+import { Outcome, ShardKind, type ExportPart, type Install, type InstallResult, type Member } from "../protocol.js";
 
 /** A part below this fraction of the largest one shows that the copy has caught up with the writes. */
 const SMALL_PART = 1 / 4;
@@ -31,6 +31,29 @@ export type CopyResult = "installed" | "caughtUp" | "interrupted";
 /** A copy has failed its checksum. The next attempt starts over, so the mover goes on. */
 export class DamagedCopyError extends MoveBlockedError {
   static override kvraftName = "DamagedCopyError";
+}
+
+/** The facts that all `install` commands of one copy share. */
+export interface Destination {
+  readonly member: Member;
+  /** The cluster version of the target. */
+  readonly clusterVersion: number;
+  readonly shard: number;
+  readonly epoch: number;
+  readonly attempt: number;
+  /** Whether the installed shard waits for `activate`. Otherwise it serves at once. */
+  readonly isLive: boolean;
+}
+
+/** Returns the command that installs one part. A target below cluster version 3 takes no checksum, and no `isLive`. */
+export function installCommand(destination: Destination, offset: number, part: ExportPart): Install {
+  const { member, clusterVersion, shard, epoch, attempt, isLive } = destination;
+  const [exportId, bytes, isLast, checksums] = part;
+  const command = [ShardKind.install, member, shard, epoch, attempt, exportId, offset, bytes, isLast] as const;
+
+  const [, checksumAfter] = checksums ?? [];
+  if (checksumAfter === undefined || !supports(clusterVersion, "transferChecksums")) return command;
+  return [...command, checksumAfter, isLive];
 }
 
 export class Copy {

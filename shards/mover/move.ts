@@ -19,7 +19,8 @@ import { Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
 import { countedBy } from "../sizes.js";
-import { Copy } from "./copy.js";
+import { hasLimits, reserve, type Reservations } from "./capacity.js";
+import { Copy, installCommand, type CopyResult } from "./copy.js";
 import type { Groups } from "./groups.js";
 
 /** A step that a mover has completed, or the reason why a move makes no progress. */
@@ -37,15 +38,6 @@ export interface MoveEvent {
   /** Why the move is blocked, or was cancelled. */
   readonly problem?: string;
 }
-
-/**
- * The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it is
- * installed there.
- */
-export type Reservations = Map<
-  number,
-  Required<Pick<ShardReport, "bytes" | "heapBytes" | "keys">> & { readonly to: string; readonly diskBytes: number }
->;
 
 export interface MoveContext {
   readonly map: ShardMap;
@@ -74,15 +66,24 @@ const MAX_FROZEN_TIMEOUT_MS = 20_000;
 /** A slow target gets this many times as long as its recent replies have taken. */
 const REPLY_TIME_FACTOR = 3;
 const REPLY_TIME_DECAY = 0.8;
-/** The pause before a shard's next move, for each cancellation in a row after the first. */
+
 const RETRY_MS = 250;
 const MAX_RETRY_MS = 5000;
-/**
- * After a dispute (the owner's replicas differ), the owner needs time for its repair, and each try copies the shard.
- * This pause doubles with each dispute.
- */
 const DISPUTE_RETRY_MS = 1000;
 const MAX_DISPUTE_RETRY_MS = 60_000;
+
+/** Returns the pause before a shard's next move, after `count` cancellations in a row. The first costs no pause. */
+function pauseAfterCancellations(count: number): number {
+  return count <= 1 ? 0 : Math.min((count - 1) * RETRY_MS, MAX_RETRY_MS);
+}
+
+/**
+ * Returns the further pause after `count` disputes (the owner's replicas differ). It doubles, because the owner needs
+ * time for its repair, and each try copies the shard.
+ */
+function pauseAfterDisputes(count: number): number {
+  return count === 0 ? 0 : Math.min(DISPUTE_RETRY_MS * 2 ** (count - 1), MAX_DISPUTE_RETRY_MS);
+}
 
 /**
  * Thrown to stop the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has
@@ -90,7 +91,7 @@ const MAX_DISPUTE_RETRY_MS = 60_000;
  */
 class Cancellation extends Error {}
 
-export function silenceOf({ name, servers }: ShardGroup): string {
+export function describeSilence({ name, servers }: ShardGroup): string {
   return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes; ${ifLost(name)}`;
 }
 
@@ -103,7 +104,7 @@ const hasLiveMoves = ({ clusterVersion = 0 }: GroupReport): boolean => supports(
 
 export class Move {
   /** The requests to groups that have no reply yet. */
-  readonly #requests = new Set<{ readonly group: ShardGroup; isSlow: boolean }>();
+  readonly #requests = new Set<{ readonly group: ShardGroup; wasSeen: boolean }>();
   readonly #context: MoveContext;
   readonly #state: ShardMapState;
   readonly #placement: Placement;
@@ -137,15 +138,14 @@ export class Move {
 
   /** Checks that the shard fits its target, records the move in the map, and runs it. */
   async #begin(): Promise<void> {
-    const { cancellations, clock, map } = this.#context;
+    const { cancellations, clock, disputes, groups, map, reservations } = this.#context;
     const { shard, owner } = this.#placement;
     const options = this.#options;
-    const retries = (cancellations.get(shard) ?? 0) - 1;
-    if (retries > 0) await clock.sleep(Math.min(retries * RETRY_MS, MAX_RETRY_MS), options.signal);
-    const disputes = this.#context.disputes.get(shard) ?? 0;
-    if (disputes > 0) {
-      await clock.sleep(Math.min(DISPUTE_RETRY_MS * 2 ** (disputes - 1), MAX_DISPUTE_RETRY_MS), options.signal);
-    }
+
+    const retryMs = pauseAfterCancellations(cancellations.get(shard) ?? 0);
+    if (retryMs > 0) await clock.sleep(retryMs, options.signal);
+    const repairMs = pauseAfterDisputes(disputes.get(shard) ?? 0);
+    if (repairMs > 0) await clock.sleep(repairMs, options.signal);
 
     // A shard that is being created has no owner, and so no reports.
     const ownerReport = owner && (await this.#report(owner));
@@ -153,20 +153,19 @@ export class Move {
     // A target that does not reply stops the move here, while the shard still serves.
     const target = await this.#enroll();
     if (shardReport !== null) {
-      this.#reserve(shardReport, target);
-      const claim = {
-        shard,
-        epoch: shardReport.epoch + 1,
-        bytes: countedBy(target, shardReport).bytes + (shardReport.historyBytes ?? 0),
-      };
-      await this.#track(this.#to, this.#context.groups.claim(this.#to, target, claim, options));
+      // The reservation binds only this mover's other moves. The claim makes the target itself set disk space aside.
+      reserve(reservations, shardReport, this.#to.name, target);
+      const { bytes, historyBytes = 0 } = countedBy(target, shardReport);
+      const claim = { shard, epoch: shardReport.epoch + 1, bytes: bytes + historyBytes };
+      await this.#track(this.#to, groups.claim(this.#to, target, claim, options));
     }
 
     const isLive =
       ownerReport !== null &&
       [ownerReport, target].every(hasLiveMoves) &&
       supports(await map.clusterVersion(options), "liveMoves");
-    if (!(await map.begin(this.#state, this.#placement, this.#to, options, isLive))) return;
+    const isRecorded = await map.begin(this.#state, this.#placement, this.#to, options, isLive);
+    if (!isRecorded) return;
     this.emit("recorded");
     return isLive ? this.#runLive(ownerReport, target) : this.#runFreezeFirst(target);
   }
@@ -180,7 +179,7 @@ export class Move {
    */
   async #runFreezeFirst(target: GroupReport): Promise<void> {
     if (this.#placement.owner !== null && !(await this.#freeze())) return;
-    const copy = this.#copyTo(target, false);
+    const copy = this.#copyTo(target, { isLive: false });
     if ((await copy.finish()) !== "installed") return;
     const bytes = copy.offset;
     this.emit("installed", { bytes });
@@ -220,7 +219,6 @@ export class Move {
    * longer needed.
    */
   async #copyLive(knownOwnerReport?: GroupReport, knownTargetReport?: GroupReport): Promise<number | null> {
-    const { groups } = this.#context;
     const { shard, epoch } = this.#placement;
     const owner = this.#placement.owner as ShardGroup;
     // The owner is asked first, because the time that the target gets depends on whether the shard is frozen.
@@ -229,31 +227,39 @@ export class Move {
     this.#isFrozen = this.#findServing(ownerReport) === null;
     this.#needsVote = supports(ownerReport.clusterVersion ?? 0, "confirmedMoves");
 
-    const target = knownTargetReport ?? (await this.#askTargetOrCancel((limits) => groups.report(this.#to, limits)));
+    const target = knownTargetReport ?? (await this.#targetReportOrCancel());
     const arrived = target.shards.find((each) => each.shard === shard && each.epoch === epoch + 1);
     if (arrived?.state === "installed") return arrived.bytes;
 
     // A part that is not full shows the end of the export, so both groups must mean the same size.
     const partBytes = Math.min(ownerReport.partBytes, target.partBytes);
-    const copy = this.#copyTo({ ...target, partBytes }, true);
+    const copy = this.#copyTo({ ...target, partBytes }, { isLive: true });
 
-    // An earlier try may have frozen the shard. One part then shows whether the target can continue that try's copy: if
-    // so, `copy.offset` skips ahead. An offset within the first part means that the copy has started over.
-    let result = await (this.#isFrozen ? copy.step() : copy.catchUp());
-    if (result === "caughtUp" && !this.#isFrozen) {
-      // The usual case: the target has all writes so far, so it is time to freeze. But a shard may have outgrown its
-      // target during a copy of several parts. Check again if the target reports any limit on disk, bytes or keys.
-      if (copy.offset > partBytes && (target.freeDiskBytes ?? target.freeBytes ?? target.freeKeys) !== null) {
+    let result: CopyResult;
+    if (this.#isFrozen) {
+      // An earlier try has frozen the shard, so only continuing that try's copy is quick enough. Send one part. If the
+      // target can continue, it answers with its own offset, and `copy.offset` skips beyond that part.
+      result = await copy.step();
+      const hasSkippedAhead = copy.offset > partBytes;
+      if (result === "caughtUp" && !hasSkippedAhead) result = "interrupted";
+    } else {
+      result = await copy.catchUp();
+
+      // The shard may have outgrown its target during a copy of several parts, so check the target's capacity again.
+      const mayHaveOutgrown = copy.offset > partBytes && hasLimits(target);
+      if (result === "caughtUp" && mayHaveOutgrown) {
         const shardReport = this.#findServing(await this.#report(owner));
         if (shardReport !== null) {
-          this.#reserve(shardReport, await this.#askTargetOrCancel((limits) => groups.report(this.#to, limits)));
+          const latest = await this.#targetReportOrCancel();
+          reserve(this.#context.reservations, shardReport, this.#to.name, latest);
         }
         result = await copy.catchUp();
       }
-      if (result === "caughtUp" && !(await this.#freeze())) return null;
-    } else if (result === "caughtUp" && copy.offset <= partBytes) {
-      // The shard was already frozen, and the copy has started over.
-      result = "interrupted";
+
+      if (result === "caughtUp") {
+        const isFrozen = await this.#freeze();
+        if (!isFrozen) return null;
+      }
     }
 
     // The shard is frozen now. Copy its last writes.
@@ -294,6 +300,10 @@ export class Move {
     await this.#context.map.finish(this.#placement, "cancelled", this.#options);
   }
 
+  #targetReportOrCancel(): Promise<GroupReport> {
+    return this.#askTargetOrCancel((limits) => this.#context.groups.report(this.#to, limits));
+  }
+
   /** Sends a request to the target of a live move. @throws Cancellation if it fails, or has no reply in time. */
   async #askTargetOrCancel<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
     const factor = 2 ** (this.#context.cancellations.get(this.shard) ?? 0);
@@ -316,7 +326,7 @@ export class Move {
     } catch (cause) {
       if (!(cause instanceof KvraftError) || this.#options.signal?.aborted === true) throw cause;
       throw cause.code === "TIMEOUT"
-        ? new Cancellation(silenceOf(this.#to))
+        ? new Cancellation(describeSilence(this.#to))
         : new Cancellation(cause.message, { cause });
     }
   }
@@ -339,53 +349,6 @@ export class Move {
   #missing({ name, servers }: ShardGroup): MoveBlockedError {
     const what = `group ${name} at ${servers.join(",")} does not have shard ${this.#placement.shard}`;
     return new MoveBlockedError(`${what}; check its addresses and its data directories; ${ifLost(name)}`);
-  }
-
-  /**
-   * Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits.
-   */
-  #reserve(shardReport: ShardReport, target: GroupReport): void {
-    const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, shardReport);
-    const { reservations } = this.#context;
-    const to = this.#to.name;
-    if (target.isDiskFull) {
-      throw new MoveBlockedError(
-        `the disk of group ${to} is full; free disk space, or move the shard to another group`,
-      );
-    }
-
-    let freeBytes = target.freeBytes ?? Infinity;
-    let freeHeapBytes = target.freeHeapBytes ?? Infinity;
-    let freeKeys = target.freeKeys ?? Infinity;
-    // The parts that have arrived have taken their disk space already.
-    const arrived = new Map(target.shards.map((each) => [each.shard, each.state === "arriving" ? each.bytes : 0]));
-    let freeDiskBytes = (target.freeDiskBytes ?? Infinity) + (arrived.get(shard) ?? 0);
-    const diskBytes = bytes + historyBytes;
-
-    // Deduct the other moves' reservations, except for shards that the target's free capacity already reflects.
-    const alreadyInReport = new Set(
-      target.shards.flatMap((each) => (["serving", "installed"].includes(each.state) ? each.shard : [])),
-    );
-    for (const [other, reserved] of reservations) {
-      if (other === shard || reserved.to !== to || alreadyInReport.has(other)) continue;
-      freeBytes -= reserved.bytes;
-      freeHeapBytes -= reserved.heapBytes;
-      freeKeys -= reserved.keys;
-      freeDiskBytes -= Math.max(0, reserved.diskBytes - (arrived.get(other) ?? 0));
-    }
-
-    const limits = [
-      [keys, freeKeys, "keys", "maxKeys"],
-      [bytes, freeBytes, "bytes", "maxStateBytes"],
-      [heapBytes, freeHeapBytes, "bytes on the heap", "--max-old-space-size"],
-      [diskBytes, freeDiskBytes, "bytes with its history", "disk space"],
-    ] as const;
-    for (const [needed, free, unit, setting] of limits) {
-      if (needed <= Math.max(0, free)) continue;
-      const what = `shard ${shard} has ${needed} ${unit}, but group ${to} has capacity for ${Math.max(0, free)}`;
-      throw new MoveBlockedError(`${what}; raise its ${setting}, or move the shard to another group`);
-    }
-    reservations.set(shard, { to, bytes, heapBytes, diskBytes, keys });
   }
 
   #report(group: ShardGroup): Promise<GroupReport> {
@@ -417,26 +380,15 @@ export class Move {
   }
 
   /** Prepares a copy. Its `attempt` is above the target's last one, so it may replace the parts of an earlier copy. */
-  #copyTo(target: GroupReport, isLive: boolean): Copy {
+  #copyTo(target: GroupReport, { isLive }: { readonly isLive: boolean }): Copy {
     const { shard, epoch } = this.#placement;
     const to = this.#to;
-    const { partBytes } = target;
+    const { partBytes, clusterVersion = 0 } = target;
     const attempt = (target.shards.find((each) => each.shard === shard)?.attempt ?? 0) + 1;
-    const install = (offset: number, [exportId, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
-      const [, checksum] = checksums ?? [];
-      const plain = [
-        ShardKind.install,
-        this.#member(to),
-        shard,
-        epoch + 1,
-        attempt,
-        exportId,
-        offset,
-        bytes,
-        isLast,
-      ] as const;
-      // An install takes its last two fields from cluster version 3 on, the version that also brings live moves.
-      const command = checksum !== undefined && hasLiveMoves(target) ? ([...plain, checksum, isLive] as const) : plain;
+    const destination = { member: this.#member(to), clusterVersion, shard, epoch: epoch + 1, attempt, isLive };
+
+    const install = (offset: number, part: ExportPart): Promise<InstallResult> => {
+      const command = installCommand(destination, offset, part);
       const send = (limits: CallOptions): Promise<InstallResult> => this.#context.groups.submit(to, command, limits);
       return isLive ? this.#askTargetOrCancel(send) : this.#track(to, send(this.#options));
     };
@@ -447,8 +399,9 @@ export class Move {
     const { shard, epoch, owner } = this.#placement;
     if (owner === null) return new Export("new", emptySnapshot(this.#state.store.floor)).read(offset, maxBytes);
     const { disputes, groups } = this.#context;
-    const plain = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
-    const query = this.#needsVote ? ([...plain, true] as const) : plain;
+    const request = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
+    // A group below cluster version 4 takes no `needsVote` field.
+    const query = this.#needsVote ? ([...request, this.#needsVote] as const) : request;
     const part = await this.#track(owner, groups.query<ExportPart | Outcome>(owner, query, this.#options));
     if (part === Outcome.unconfirmed) {
       throw new Cancellation(
@@ -467,7 +420,7 @@ export class Move {
 
   /** Notes which group a request waits for, so that a stalled move can name it. */
   async #track<T>(group: ShardGroup, reply: Promise<T>): Promise<T> {
-    const request = { group, isSlow: false };
+    const request = { group, wasSeen: false };
     this.#requests.add(request);
     try {
       return await reply;
@@ -476,10 +429,13 @@ export class Move {
     }
   }
 
-  /** Returns the group of a request that was already pending when this method was last called, if there is one. */
-  silentGroup(): ShardGroup | undefined {
-    const silent = [...this.#requests].find(({ isSlow }) => isSlow);
-    for (const request of this.#requests) request.isSlow = true;
+  /**
+   * The mover calls this at intervals. It marks the pending requests as seen, and returns the group of one that the
+   * previous call has seen too, if there is one.
+   */
+  checkForSilentGroup(): ShardGroup | undefined {
+    const silent = [...this.#requests].find(({ wasSeen }) => wasSeen);
+    for (const request of this.#requests) request.wasSeen = true;
     return silent?.group;
   }
 }

@@ -15,12 +15,13 @@ import {
   onAbort,
   type TimerHandle,
 } from "../../runtime/index.js";
+import type { ShardGroup } from "../config.js";
 import { groupsOf, ShardMap, STATE, targetOf, type Leftover, type Placement, type ShardMapState } from "../map.js";
 import type { ShardOptions } from "../options.js";
 import { ShardKind } from "../protocol.js";
 import { DamagedCopyError } from "./copy.js";
 import { Groups } from "./groups.js";
-import { isUnwanted, Move, silenceOf, type MoveContext, type MoveEvent } from "./move.js";
+import { describeSilence, isUnwanted, Move, type MoveContext, type MoveEvent } from "./move.js";
 
 export interface MoverOptions {
   readonly signal?: AbortSignal | undefined;
@@ -78,6 +79,23 @@ class Job {
 /** Makes one try. */
 type Work = (job: Job) => Promise<void>;
 
+function areAllInPlace(state: ShardMapState): boolean {
+  return state.placements.every((placement) => targetOf(state, placement) === null);
+}
+
+/**
+ * Returns the key of a move's job. A job is replaced whenever its key changes, so the key holds all that makes a
+ * running move obsolete.
+ */
+function keyOfMove(state: ShardMapState, placement: Placement, to: ShardGroup): string {
+  const { shard, epoch, owner } = placement;
+  // If an operator gives the target up as lost (abandon/), the job must end in any phase. It would otherwise wait for
+  // the lost group forever.
+  const abandonments = (state.abandoned ?? []).filter(({ group }) => group.name === to.name);
+  const abandonedAt = abandonments.map((each) => each.epoch);
+  return JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement), ...abandonedAt]);
+}
+
 export class Mover {
   readonly #options: ShardOptions & MoverOptions;
   readonly #context: MoveContext;
@@ -123,10 +141,16 @@ export class Mover {
       for (;;) {
         this.#isStale = false;
         const state = await this.#read(signal);
-        if (state !== null) this.#options.onState?.(state);
-        // Keep the state for `#report`, and act on it. `#reconcile` returns true once the mover is done.
-        if (state !== null && this.#reconcile((this.#state = state))) return;
-        await this.#pause(this.#jobs.size > 0 || until !== undefined || state === null ? POLL_MS : Infinity);
+        if (state !== null) {
+          this.#options.onState?.(state);
+          this.#state = state;
+          const isDone = this.#reconcile(state);
+          if (isDone) return;
+        }
+
+        // An idle background mover need not poll, because its watch wakes it when the map changes.
+        const isIdle = until === undefined && state !== null && this.#jobs.size === 0;
+        await this.#pause(isIdle ? Infinity : POLL_MS);
         if (this.#failure !== undefined) throw this.#failure.error;
       }
     } finally {
@@ -192,22 +216,16 @@ export class Mover {
 
   /** Starts and aborts jobs. Returns true if the mover has reached the configuration `until`, and may end. */
   #reconcile(state: ShardMapState): boolean {
-    const { cancellations, disputes, groups, map, reservations } = this.#context;
-    const { until, runtime } = this.#options;
-    const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
-
-    // The mover has reached its goal once configuration `until` is current. That alone does not suffice, because the
-    // first configuration is current before its shards have been created. So all shards must also be in place, unless a
-    // newer configuration has set them moving again.
-    const hasReachedGoal = until !== undefined && state.current >= until && (isSettled || state.config.number > until);
+    const { map } = this.#context;
+    const { runtime } = this.#options;
+    const hasReachedGoal = this.#hasReachedGoal(state);
 
     // Collect the jobs that the map calls for, by key: moves, marking the configuration as current, and drops.
     const wanted = new Map(hasReachedGoal ? [] : this.#moves(state));
-    if (isSettled && state.current < state.config.number) {
-      wanted.set(
-        `current ${state.config.number}`,
-        async ({ stop }) => void (await map.markCurrent(state, { signal: stop.signal })),
-      );
+    if (areAllInPlace(state) && state.current < state.config.number) {
+      wanted.set(`current ${state.config.number}`, async ({ stop }) => {
+        await map.markCurrent(state, { signal: stop.signal });
+      });
     }
     for (const leftover of state.leftovers) {
       wanted.set(JSON.stringify(leftover), (job) => this.#drop(state, leftover, job));
@@ -223,6 +241,32 @@ export class Mover {
     // The mover ends when each remaining job has failed at least once, or none remains. So it tries to drop each
     // leftover, but leaves one that cannot be dropped now to the next mover.
     if (hasReachedGoal && [...wanted.keys()].every((key) => (this.#jobs.get(key)?.failures ?? 0) > 0)) return true;
+
+    this.#releaseUnused(state);
+
+    // Start each wanted job that is not running.
+    for (const [key, work] of wanted) {
+      const backoff = (): Backoff =>
+        new Backoff(forkRandom(runtime.random, "mover"), INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
+      const job = getOrMake(this.#jobs, key, () => new Job(backoff()));
+      if (!job.isRunning) void this.#try(job, work);
+    }
+    this.#reportSilence();
+    return false;
+  }
+
+  #hasReachedGoal(state: ShardMapState): boolean {
+    const { until } = this.#options;
+    if (until === undefined || state.current < until) return false;
+    // A newer configuration may have set the shards moving again, which is not this mover's business.
+    if (state.config.number > until) return true;
+    // The first configuration is current from the start, before its shards have been created.
+    return areAllInPlace(state);
+  }
+
+  /** Releases the connections, reservations and counts that the map gives no more reason to keep. */
+  #releaseUnused(state: ShardMapState): void {
+    const { cancellations, disputes, groups, reservations } = this.#context;
 
     // Keep connections only to the groups that the map still mentions.
     const known = groupsOf(state);
@@ -241,16 +285,6 @@ export class Mover {
         if (targetOf(state, state.placements[shard] as Placement) === null) counts.delete(shard);
       }
     }
-
-    // Start each wanted job that is not running.
-    for (const [key, work] of wanted) {
-      const backoff = (): Backoff =>
-        new Backoff(forkRandom(runtime.random, "mover"), INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
-      const job = getOrMake(this.#jobs, key, () => new Job(backoff()));
-      if (!job.isRunning) void this.#try(job, work);
-    }
-    this.#reportSilence();
-    return false;
   }
 
   /**
@@ -262,19 +296,17 @@ export class Mover {
     const begun = state.placements.filter(({ to }) => to !== null);
     const others = state.isPaused ? [] : state.placements.filter(({ to }) => to === null);
     return [...begun, ...others].flatMap((placement): [string, Work][] => {
-      const { shard, epoch, owner } = placement;
+      const { owner } = placement;
       const to = targetOf(state, placement);
       if (to === null) return [];
       const pair = `${owner?.name ?? ""} ${to.name}`;
-
-      // A job is replaced whenever its key changes, so the key holds all that makes a running move obsolete. That
-      // includes an abandon of the target (giving it up as lost), which the map records with an epoch. An abandon
-      // cancels even a decided move, whose job would otherwise wait for the lost group forever.
-      const fences = state.abandoned?.flatMap((each) => (each.group.name === to.name ? each.epoch : []));
-      const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement), ...(fences ?? [])]);
+      const key = keyOfMove(state, placement, to);
 
       // Each try makes a new `Move`. The job keeps it, to report its problems.
-      const work: Work = (job) => (job.move = new Move(this.#context, state, placement, to, job.stop.signal)).run();
+      const work: Work = (job) => {
+        job.move = new Move(this.#context, state, placement, to, job.stop.signal);
+        return job.move.run();
+      };
 
       // A shard that does not fit its target must not keep the pair's other shards from moving.
       if (placement.to === null && (this.#jobs.get(key)?.failures ?? 0) > 0) return [[key, work]];
@@ -296,9 +328,12 @@ export class Mover {
       await groups.submit(group, drop, { signal, timeoutMs: DROP_TIMEOUT_MS });
       emit({ step: "dropped", shard, epoch, from: group.name, to: null });
     } catch (error) {
-      const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
-      if (!isHopeless || isMember || !(error instanceof KvraftError)) throw error;
-      // The group has left, and the drop keeps failing. Hide the leftover until the group joins again.
+      if (isMember || !(error instanceof KvraftError)) throw error;
+
+      // The group has left. A background mover tries again for a while, but a mover with a goal has a caller waiting.
+      const mayRetry = this.#options.until === undefined && failures < MAX_DROP_FAILURES;
+      if (mayRetry) throw error;
+      // Hide the leftover until the group joins again.
       return map.shelve(leftover, { signal });
     }
     await map.forget(leftover, { signal });
@@ -322,6 +357,8 @@ export class Mover {
       job.failures++;
       this.#report(job, error.message);
     }
+
+    // Reconcile at once, to start the next jobs, and again after the backoff, when this job may be retried.
     this.#onChange();
     await runtime.clock.sleep(job.backoff.next());
     job.isRunning = false;
@@ -333,8 +370,8 @@ export class Mover {
     if (now - this.#silenceCheckedAt < SILENCE_MS) return;
     this.#silenceCheckedAt = now;
     for (const job of this.#jobs.values()) {
-      const group = job.move?.silentGroup();
-      if (group !== undefined) this.#report(job, silenceOf(group));
+      const group = job.move?.checkForSilentGroup();
+      if (group !== undefined) this.#report(job, describeSilence(group));
     }
   }
 
