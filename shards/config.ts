@@ -74,6 +74,11 @@ export function withoutIdentity(group: ShardGroup): ShardGroup {
   return clusterIdentity === undefined ? group : stored;
 }
 
+function checkShardCount(count: number): void {
+  const checkRange = integer(1, MAX_SHARDS);
+  checkRange(count, "the number of shards");
+}
+
 /** Returns a validated copy of a group. @throws InvalidArgumentError */
 export function checkGroup(group: unknown): ShardGroup {
   return groupFields(group, "group");
@@ -82,7 +87,7 @@ export function checkGroup(group: unknown): ShardGroup {
 /** Returns a validated copy of a configuration. @throws InvalidArgumentError */
 export function checkConfig(given: unknown): ShardConfig {
   const config: ShardConfig = configFields(given, "config");
-  integer(1, MAX_SHARDS)(config.shards.length, "the number of shards");
+  checkShardCount(config.shards.length);
 
   // No two groups may have the same name, or be the same replicated group at the same address.
   const names = new Set<string>();
@@ -110,7 +115,7 @@ function unknownGroup({ groups }: ShardConfig, name: string): InvalidArgumentErr
 
 /** Returns configuration 0 of a store with `count` shards. It has no groups. */
 export function firstConfig(count: number = DEFAULT_SHARDS): ShardConfig {
-  integer(1, MAX_SHARDS)(count, "the number of shards");
+  checkShardCount(count);
   return { number: 0, shards: new Array<null>(count).fill(null), groups: [] };
 }
 

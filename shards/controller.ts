@@ -239,7 +239,8 @@ export class ShardController {
         // Wait until no shard is moving. `poll` repeats while the result is false, and then returns the map.
         return poll(runtime.clock, polling, async () => {
           const state = await this.#map.read(call);
-          return state.placements.every(({ to }) => to === null) && state;
+          const isAnyMoving = state.placements.some(({ to }) => to !== null);
+          return isAnyMoving ? false : state;
         });
       });
 

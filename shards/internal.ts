@@ -26,5 +26,5 @@ export { ShardServer as NodeShardServer } from "./server/server.js";
 export { countedBy, sizesOf, type ShardSizes } from "./sizes.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
-export { DropAt, EnrollAt, ExportQueryAt, FreezeAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";
+export { EnrollAt, ExportQueryAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";
 export { RepairKind, type RepairCommand } from "./protocol.js";

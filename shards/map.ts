@@ -123,7 +123,12 @@ export interface ShardMapState {
 
 interface StoredPlacement extends Pick<Placement, "owner" | "epoch" | "to" | "phase"> {
   /** The target of the last move and the reason, if that move was cancelled. The next move clears it. */
-  readonly cancelled?: { readonly to: string; readonly reason: string };
+  readonly cancelled?: { readonly to: string; readonly reason: string } | undefined;
+}
+/** A shard's next placement, and the other writes of the same transaction. */
+interface PlacementChange {
+  readonly next: StoredPlacement;
+  readonly ops: readonly TxnOp[];
 }
 /** A dormant leftover is hidden until its group joins again: see `ShardMap.shelve`. */
 type StoredLeftover = Leftover & { readonly isDormant?: true };
@@ -146,8 +151,7 @@ export function targetOf(state: ShardMapState, { shard, owner, to }: Placement):
 
 /** Returns the groups that are in the newest configuration, or still own or receive a shard, by name. */
 export function groupsOf(state: Pick<ShardMapState, "config" | "placements" | "identities">): Map<string, ShardGroup> {
-  // Collect each placement's owner and target. An empty array drops a null.
-  const placed = state.placements.flatMap(({ owner, to }) => [owner ?? [], to ?? []].flat());
+  const placed = state.placements.flatMap(({ owner, to }) => [owner, to]).filter((group) => group !== null);
   const groups = [...state.config.groups.map((group) => withIdentity(state, group)), ...placed];
   return new Map(groups.map((group) => [group.name, group]));
 }
@@ -155,6 +159,12 @@ export function groupsOf(state: Pick<ShardMapState, "config" | "placements" | "i
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- each key of the map has its own type
 const parse = <T>(entry: Pick<Entry, "value"> | null | undefined): T | undefined =>
   entry ? (JSON.parse(String(entry.value)) as T) : undefined;
+
+/** Parses the values of all keys that begin with `prefix`. */
+function parseAll<T>(entries: readonly Pick<Entry, "key" | "value">[], prefix: string): T[] {
+  return entries.filter(({ key }) => key.startsWith(prefix)).flatMap((entry) => parse<T>(entry) ?? []);
+}
+
 export const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];
 /** The condition that a key has not been written since a state was read. It does not notice a deletion. */
 export const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
@@ -165,7 +175,7 @@ export const unchanged = (key: string, { revision }: ShardMapState): Comparison 
  * can no longer be cancelled.
  */
 function problemOf({ cancelled, phase }: StoredPlacement, goal: string | null, reported: string | null): string | null {
-  if (cancelled?.to === goal) return `${reported ?? cancelled.reason} (the last move was cancelled)`;
+  if (cancelled && cancelled.to === goal) return `${reported ?? cancelled.reason} (the last move was cancelled)`;
   return phase === "published" && reported !== null ? `${reported} (it is too late to cancel the move)` : reported;
 }
 
@@ -202,13 +212,11 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   });
 
   // A dormant leftover counts only while its group is in the configuration.
-  const leftovers = entries
-    .flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<StoredLeftover>(entry) ?? []) : []))
-    .filter(({ group, isDormant }) => isDormant !== true || configured.has(group.name));
-
-  const abandoned = entries.flatMap((entry) =>
-    entry.key.startsWith(ABANDONED) ? (parse<Abandonment>(entry) ?? []) : [],
+  const leftovers = parseAll<StoredLeftover>(entries, LEFTOVERS).filter(
+    ({ group, isDormant }) => isDormant !== true || configured.has(group.name),
   );
+
+  const abandoned = parseAll<Abandonment>(entries, ABANDONED);
   return {
     ...(abandoned.length > 0 && { abandoned }),
     revision,
@@ -370,9 +378,8 @@ export class ShardMap {
     decision: (to: ShardGroup) => Partial<StoredPlacement>,
     options: CallOptions,
   ): Promise<boolean> {
-    const key = PLACEMENTS + placement.shard;
     return this.#changeMove(placement, options, (stored, to) =>
-      stored.phase === "copying" ? [put(key, { ...stored, ...decision(to) })] : null,
+      stored.phase === "copying" ? { next: { ...stored, ...decision(to) }, ops: [] } : null,
     );
   }
 
@@ -383,42 +390,45 @@ export class ShardMap {
    */
   finish(placement: Placement, phase: MovePhase | undefined, options: CallOptions): Promise<boolean> {
     const { shard, epoch } = placement;
-    const key = PLACEMENTS + shard;
     const leftover = (group: ShardGroup, at: number): TxnOp =>
       put(`${LEFTOVERS}${shard}/${at}`, { shard, epoch: at, group });
     return this.#changeMove(placement, options, ({ owner, cancelled, ...move }, to) => {
       if (move.phase !== phase) return null;
 
-      // After a cancellation the owner stays, and the target's copy is left over. Otherwise the target becomes the
-      // owner, and the old owner's copy is left over, unless the shard is new.
-      const ops =
-        phase === "cancelled"
-          ? [put(key, { owner, epoch: resumedEpoch(epoch), to: null, cancelled }), leftover(to, epoch + 1)]
-          : [put(key, { owner: to, epoch: epoch + 1, to: null }), ...(owner === null ? [] : [leftover(owner, epoch)])];
-      return [...ops, ["delete", PROBLEMS + shard]];
+      const clearProblem: TxnOp = ["delete", PROBLEMS + shard];
+
+      // After a cancellation the owner stays, and the target's copy is left over.
+      if (phase === "cancelled") {
+        const next = { owner, epoch: resumedEpoch(epoch), to: null, cancelled };
+        return { next, ops: [leftover(to, epoch + 1), clearProblem] };
+      }
+
+      // Otherwise the target becomes the owner. The old owner's copy is left over, unless the shard is new.
+      const next = { owner: to, epoch: epoch + 1, to: null };
+      return { next, ops: owner === null ? [clearProblem] : [leftover(owner, epoch), clearProblem] };
     });
   }
 
   /**
-   * Changes the stored placement of a shard that is moving from `epoch`, by compare-and-swap. The first write that
-   * `change` returns must be the put of that placement. Returns false if the move has ended, or `change` returns null.
+   * Changes the stored placement of a shard that is moving from `epoch`, by compare-and-swap. Returns false if the
+   * move has ended, or `change` returns null.
    */
   async #changeMove(
     { shard, epoch }: Placement,
     options: CallOptions,
-    change: (stored: StoredPlacement, to: ShardGroup) => readonly TxnOp[] | null,
+    change: (stored: StoredPlacement, to: ShardGroup) => PlacementChange | null,
   ): Promise<boolean> {
     const key = PLACEMENTS + shard;
     const swap = async (record: string | undefined): Promise<boolean> => {
       if (record === undefined) return false;
       const stored = JSON.parse(record) as StoredPlacement;
-      const ops = stored.epoch === epoch && stored.to !== null ? change(stored, stored.to) : null;
-      if (ops === null) return false;
+      if (stored.epoch !== epoch || stored.to === null) return false;
+      const changed = change(stored, stored.to);
+      if (changed === null) return false;
 
-      // The first op is `["put", key, value]`. Cache its value for the next compare-and-swap.
-      const [[, , nextRecord]] = ops as [["put", string, string]];
+      const nextRecord = JSON.stringify(changed.next);
       this.#cachedPlacements.set(shard, nextRecord);
-      return this.#write([[key, "value", "=", record]], ops, options);
+      return this.#write([[key, "value", "=", record]], [["put", key, nextRecord], ...changed.ops], options);
     };
 
     // Try the cached placement first, and read the stored one only if that fails.

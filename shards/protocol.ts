@@ -127,10 +127,8 @@ export type AdminCommand =
    */
   | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
 
-/** The positions shared by `freeze`, `install`, `activate`, `resume` and `drop`. The next two tables repeat them. */
+/** The positions shared by `freeze`, `install`, `activate`, `resume` and `drop`. */
 export const AdminCommandAt = { member: 1, shard: 2, epoch: 3 } as const;
-export const FreezeAt = { member: 1, shard: 2, epoch: 3 } as const;
-export const DropAt = { member: 1, shard: 2, epoch: 3 } as const;
 export const EnrollAt = { member: 1, count: 2, mapAddress: 3 } as const;
 
 export type ShardCommand = Routed<WriteOp> | AdminCommand;

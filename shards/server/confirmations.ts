@@ -50,15 +50,21 @@ export class Confirmations {
     this.#options = options;
   }
 
-  /** Logs the entry with which a confirmed export begins. It resolves even if that fails. */
+  /**
+   * Logs the entry with which a confirmed export begins. It resolves even if that fails, and the mover's request is
+   * then handled again. The pause keeps those retries from spinning.
+   */
   begin(store: KvStore, shard: number, epoch: number): Promise<unknown> {
     const { propose, runtime } = this.#options;
     this.announceCommits();
-    const proposal =
-      this.#proposals.get(store) ??
-      propose([RepairKind.digest, shard, epoch, randomToken(runtime)])
-        .catch(() => runtime.clock.sleep(RETRY_MS))
-        .finally(() => this.#proposals.delete(store));
+
+    // Requests that arrive meanwhile wait for the same entry, because a second one would restart the hashing.
+    const pending = this.#proposals.get(store);
+    if (pending !== undefined) return pending;
+
+    const proposal = propose([RepairKind.digest, shard, epoch, randomToken(runtime)])
+      .catch(() => runtime.clock.sleep(RETRY_MS))
+      .finally(() => this.#proposals.delete(store));
     this.#proposals.set(store, proposal);
     return proposal;
   }
@@ -74,6 +80,8 @@ export class Confirmations {
     // This server has no confirmed export of the store, as after a change of leader. The mover must start over.
     if (vote === undefined) return Outcome.superseded;
     if (!peers.hasConflict()) return vote.refusal;
+
+    // The last comparison of the replicas' whole states found no majority. Start another, for the mover's next try.
     this.#compareReplicas();
     return Outcome.disputed;
   }
@@ -90,11 +98,12 @@ export class Confirmations {
     const stop = new AbortController();
     this.#running.set(store, { digest, stop });
 
-    // `replica.freeze` captures a view that later entries do not change. It is unrelated to freezing a shard. The view
-    // yields the snapshot's chunks, and hashes each one as it is read. The argument of `snapshotWith` is the bytes of
-    // history to include: the leader exports all of it, and a follower, which only hashes, needs none.
+    // The leader exports the shard with all its history. A follower only hashes, and needs none.
     const { isLeader } = replica.raft.getState();
-    const captured = replica.freeze(() => digest.hashing(store.snapshotWith(isLeader ? Infinity : 0)));
+    const historyBytes = isLeader ? Infinity : 0;
+    const hashedChunks = (): Generator<Uint8Array> => digest.hashing(store.snapshotWith(historyBytes));
+    // Capture a view that later entries do not change. This freezes the view, and not the shard.
+    const captured = replica.freeze(hashedChunks);
 
     // If the view becomes invalid, stop the hashing. If the hashing stops first, remove that listener.
     const stopListening = onAbort(captured.signal, () => this.delete(store));
@@ -149,7 +158,9 @@ export class Confirmations {
     const reply = await poll(runtime.clock, DIGEST_WAIT, (): DigestReply | undefined => {
       const running = [...this.#running.values()].find(({ digest }) => digest.token === token);
       if (running === undefined) {
-        return replica.lastApplied < index && !replica.isRebuilding ? undefined : [null, false];
+        // The entry may still come, unless this replica is replacing its state with another's.
+        const mayStillBegin = replica.lastApplied < index && !replica.isRebuilding;
+        return mayStillBegin ? undefined : [null, false];
       }
       const digest = running.digest.at(stage);
       return digest === undefined ? undefined : [digest, false];

@@ -19,7 +19,7 @@ import { PROBLEMS, STORE_KEY } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, minVersionOfShardCommand, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
 import { isRepairCommand, RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
-import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
+import { groupSnapshot, RestoredGroup, type SavedSlot } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
 import { Arrival, emptySnapshot } from "./transfer.js";
 import { Usage } from "./usage.js";
@@ -29,6 +29,9 @@ import { Usage } from "./usage.js";
  * full group.
  */
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
+
+/** The `source` of an arrival that has no parts. No export has this id. */
+const NO_SOURCE = "";
 
 export class GroupStore extends KvStore {
   /** The inherited method, with a type that also takes the commands of shards. */
@@ -81,8 +84,9 @@ export class GroupStore extends KvStore {
 
     // The value is JSON. But an operator can write anything to the key, and `apply` must not throw, so a regular
     // expression extracts the id instead of `JSON.parse`.
-    const [, id = ""] = /"id":"([^"]*)"/.exec(String(map.query(STORE_KEY)?.[0])) ?? [];
-    return id;
+    const [json] = map.query(STORE_KEY) ?? [];
+    const match = /"id":"([^"]*)"/.exec(String(json));
+    return match?.[1] ?? "";
   }
 
   /** The number of shards for whose move the map records a problem. */
@@ -111,7 +115,9 @@ export class GroupStore extends KvStore {
   }
 
   override minRules(op: WriteOp | ShardCommand): number {
-    return minVersionOfShardCommand(op as ShardCommand) || super.minRules(op as WriteOp);
+    // This is 0 for a plain write, which the base class then decides.
+    const forShards = minVersionOfShardCommand(op as ShardCommand);
+    return forShards > 0 ? forShards : super.minRules(op as WriteOp);
   }
 
   override onRules(clusterVersion: number): void {
@@ -146,7 +152,7 @@ export class GroupStore extends KvStore {
     // The base class declares only the results of plain writes.
     if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
     if (isRepairCommand(op)) return this.#applyRepair(op) as Steps<never>;
-    return this.#applyAdmin(op as AdminCommand, context) as Steps<WriteResult>;
+    return this.#applyUnrouted(op, context) as Steps<WriteResult>;
   }
 
   *#applyRouted([, shard, epoch, op]: Routed<WriteOp>, context: WriteContext): Steps<WriteResult | Outcome> {
@@ -170,10 +176,11 @@ export class GroupStore extends KvStore {
     return [...read, ...write].every((each) => this.isInShard(each, shard));
   }
 
-  *#applyAdmin(op: AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
-    // Despite its type, `op` may be a plain write that has reached a sharded group, because every unrouted command ends
-    // up here. The zeros are a refusal's `wanted` and `limit`, which do not apply.
-    if (!isShardKind(op[0])) return [Refused.sharded, 0, 0];
+  *#applyUnrouted(command: WriteOp | AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
+    // A sharded group refuses a plain write. The zeros are a refusal's `wanted` and `limit`, which do not apply.
+    if (!isShardKind(command[0])) return [Refused.sharded, 0, 0];
+
+    const op = command as AdminCommand;
     if (op[0] === ShardKind.createMap) return yield* this.#createMap();
     if (op[0] === ShardKind.enroll) {
       const [, member, count, mapAddress] = op;
@@ -217,16 +224,21 @@ export class GroupStore extends KvStore {
     return ownStore === store && ownName === name;
   }
 
+  /**
+   * Returns whether the plain store has keys or leases. The lease of a deleted key lasts until the garbage collection,
+   * whose timing differs between replicas. So this collects first, and all replicas get the same answer.
+   */
   *#collectAndCheckInUse(): Steps<boolean> {
-    // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between
-    // replicas.
     if (this.size === 0) yield* this.collectAllInSteps();
     return this.size > 0 || this.leases.size > 0;
   }
 
   *#createMap(): Steps<Outcome> {
     if (this.#slots.has(MAP_SHARD)) return Outcome.done;
-    if (this.enrollment !== null || (yield* this.#collectAndCheckInUse())) return Outcome.inUse;
+    if (this.enrollment !== null) return Outcome.inUse;
+    const isInUse = yield* this.#collectAndCheckInUse();
+    if (isInUse) return Outcome.inUse;
+
     // The map, and through it every shard, begins above the plain store's revisions, because clients use revisions as
     // fencing tokens, which must never decrease.
     const store = this.#newStore();
@@ -238,9 +250,13 @@ export class GroupStore extends KvStore {
   *#enroll(enrollment: Enrollment): Steps<Outcome> {
     if (this.enrollment !== null) return this.#isMember(enrollment.member) ? Outcome.done : Outcome.inUse;
 
-    // The group must be empty. If it holds a map, that must be the map of the store that it joins.
+    const isInUse = yield* this.#collectAndCheckInUse();
+    if (isInUse) return Outcome.inUse;
+
     const [storeId] = enrollment.member;
-    if ((yield* this.#collectAndCheckInUse()) || (this.mapOf ?? storeId) !== storeId) return Outcome.inUse;
+    const hasMapOfOtherStore = this.mapOf !== null && this.mapOf !== storeId;
+    if (hasMapOfOtherStore) return Outcome.inUse;
+
     this.enrollment = enrollment;
     this.onSlots?.();
     return Outcome.done;
@@ -289,21 +305,12 @@ export class GroupStore extends KvStore {
       // Decoding is deterministic, so every replica discards these parts. Throwing would stop them all.
     }
     if (restored === null) {
-      this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
+      // Discard the parts, but remember the attempt, so that only a later one can start over.
+      this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, NO_SOURCE) });
       return Outcome.damaged;
     }
 
-    // All replicas must end up with the same state, even if some run an older release that discards part of what has
-    // arrived. So discard whatever the cluster version does not support.
-    const { ttlClock } = restored.keyspace.leases;
-    if (!supports(context.rules, "ttlDowntime")) {
-      // Release 0.2.0 discards the whole clock by which the shard's TTLs expire.
-      ttlClock.set(0, 0);
-    } else if (!supports(context.rules, "ttlDeadlines")) {
-      // Release 0.3.0 keeps the clock's time, but not its deadlines. `set` without a third argument clears them.
-      ttlClock.set(ttlClock.ms, ttlClock.wallMs);
-    }
-
+    discardUnsupported(restored, context.rules);
     this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;
@@ -348,12 +355,17 @@ export class GroupStore extends KvStore {
     return Outcome.done;
   }
 
-  #set(shard: number, slot: Slot, isRestore = false): void {
+  #set(shard: number, slot: Slot): void {
+    const old = this.#slots.get(shard);
+    this.#setSilently(shard, slot);
+    this.onSlots?.(slot, old);
+  }
+
+  #setSilently(shard: number, slot: Slot): void {
     const old = this.#slots.get(shard);
     if (old?.store !== undefined) this.usage.delete(old.store);
     if (slot.store !== undefined && shard !== MAP_SHARD) this.usage.add(slot.store);
     this.#slots.set(shard, slot);
-    if (!isRestore) this.onSlots?.(slot, old);
   }
 
   #storeOf(restored: RestoredState): KvStore {
@@ -370,11 +382,7 @@ export class GroupStore extends KvStore {
   }
 
   override canonicalSnapshot(): Iterable<Uint8Array> {
-    // `groupSnapshot` calls only `snapshot()` on a slot's store. So replace each store with a stand-in whose
-    // `snapshot()` returns the canonical form.
-    const slots = Array.from(this.#slots, ([shard, { store, ...slot }]) => {
-      return [shard, { ...slot, ...(store && { store: { snapshot: () => store.canonicalSnapshot() } }) }] as const;
-    });
+    const slots = Array.from(this.#slots, ([shard, slot]) => [shard, canonicalSlot(slot)] as const);
     return groupSnapshot(super.canonicalSnapshot(), this.enrollment, slots);
   }
 
@@ -390,7 +398,29 @@ export class GroupStore extends KvStore {
   override [Internal.adopt](restored: RestoredGroup): void {
     super[Internal.adopt](restored);
     this.enrollment = restored.enrollment;
-    for (const [shard, slot] of restored.slots((each) => this.#storeOf(each))) this.#set(shard, slot, true);
+    for (const [shard, slot] of restored.slots((each) => this.#storeOf(each))) this.#setSilently(shard, slot);
     this.onSlots?.();
   }
+}
+
+/**
+ * Discards the parts of an arrived shard that the cluster version does not support. Replicas that run an older release
+ * discard them anyway, and all replicas must end up with the same state.
+ */
+function discardUnsupported(restored: RestoredState, clusterVersion: number): void {
+  const { ttlClock } = restored.keyspace.leases;
+  if (!supports(clusterVersion, "ttlDowntime")) {
+    // Release 0.2.0 discards the whole clock by which the shard's TTLs expire.
+    ttlClock.set(0, 0);
+  } else if (!supports(clusterVersion, "ttlDeadlines")) {
+    // Release 0.3.0 keeps the clock's time, but not its deadlines. `set` without a third argument clears them.
+    ttlClock.set(ttlClock.ms, ttlClock.wallMs);
+  }
+}
+
+/** Returns a slot that `groupSnapshot` saves in canonical form. That function needs only `snapshot()` of a store. */
+function canonicalSlot(slot: Slot): SavedSlot {
+  const { store } = slot;
+  if (store === undefined) return slot;
+  return { ...slot, store: { snapshot: () => store.canonicalSnapshot() } };
 }

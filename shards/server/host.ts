@@ -1,14 +1,11 @@
-// Handles the requests of one server in a group with shards, outside the replicated state machine. It passes a routed
-// call (an ordinary call wrapped with its shard and epoch) to the `StoreHost` that serves its shard, and any other call
-// to the plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving:
-// it serves their data to the mover, in parts.
+// Handles the requests of one server in a group with shards, outside the replicated state machine. The service calls
+// the methods under "requests", which the interface `Host` describes. A request holds three kinds of calls:
 //
-// Finally, it connects the two safeguards against a replica whose state has diverged from the others' (`servePeers`).
-// A confirmation compares a moving shard between the replicas. A recall ends the watches and paged reads to which a
-// diverged replica may have served wrong data.
+// - A *routed* call is an ordinary call, wrapped with its shard and epoch. It goes to the `StoreHost` of that shard.
+// - A *plain* call has no such wrapping. It goes to the unsharded store's host, or is denied once the group is sharded.
+// - The mover's queries ask for the group's report, or for a part of a moving shard's export (its data as a stream).
 //
-// "Plain" means unsharded. A slot is the group's state of one shard, and a frozen shard has stopped serving for a move.
-// The service calls the methods under "requests", which the interface `Host` describes.
+// A *slot* is the group's replicated state of one shard (group-store.ts).
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -27,13 +24,14 @@ import type {
 import { SHARDED } from "../errors.js";
 import { isWithinFolder } from "../folders.js";
 import { isShardCall, MAP_SHARD, Outcome, RoutedAt, ShardKind, ShardMemberAt } from "../protocol.js";
-import type { ExportPart, GroupReport, Revisions, Routed, ShardCommand, ShardQuery } from "../protocol.js";
+import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery } from "../protocol.js";
 import { DiskClaims } from "./disk-claims.js";
 import { Confirmations } from "./confirmations.js";
 import { Exports } from "./exports.js";
 import type { GroupStore } from "./group-store.js";
 import { REPAIR_SERVICE, type Peers } from "./peers.js";
 import { Recaller } from "./recaller.js";
+import { ServedReads } from "./served-reads.js";
 import type { Slot } from "./slot.js";
 
 /**
@@ -75,8 +73,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly #group: GroupStore;
   readonly #options: KVServerOptions;
   readonly #report: () => GroupReport;
-  /** The results with which this replica has ended watches, because its state has diverged from the others'. */
-  readonly #recallResults = new WeakSet<object>();
+  readonly #servedReads: ServedReads;
   #confirmations: Confirmations | undefined;
   #recaller: Recaller | undefined;
 
@@ -88,6 +85,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
     this.#exports = new Exports(plain.context.replica, options.runtime, this.partBytes);
+    this.#servedReads = new ServedReads(plain, this.hosted, group, options.runtime.clock);
     group.onWrite = (store, op, context) => {
       this.#exports.onWrite(store, op, context);
       this.#confirmations?.onWrite(store, op);
@@ -105,9 +103,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const recaller = new Recaller({
       ...common,
       clock: runtime.clock,
-      recall: (index, revisions) => this.#recall(index, revisions),
-      revisions: () => Array.from(this.#stores(), ([shard, store]) => [shard, store.revision] as const),
-      endWatches: () => this.#endWatches(),
+      recall: (index, revisions) => this.#servedReads.recall(index, revisions),
+      revisions: () => this.#servedReads.revisions(),
+      endWatches: () => this.#servedReads.endWatches(),
     });
     this.#confirmations = confirmations;
     this.#recaller = recaller;
@@ -119,46 +117,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     });
   }
 
-  /**
-   * Carries out a recall (recaller.ts): it marks each store, and makes all subscriptions poll again. Watches then find
-   * the mark and fail, and lock waiters keep waiting.
-   */
-  #recall(index: number, revisions: Revisions): void {
-    const atMs = this.#options.runtime.clock.now();
-
-    // A mark holds the recall's log index, this store's revision, and in `served` the last revision for which wrong
-    // data may have been served. The diverged replica may have been ahead of this one.
-    const divergedRevisions = new Map(revisions);
-    for (const [shard, store] of this.#stores()) {
-      const { revision } = store;
-      store[Internal.hooks].recall = {
-        index,
-        revision,
-        served: Math.max(revision, divergedRevisions.get(shard) ?? 0),
-        atMs,
-      };
-    }
-    this.#plain.releaseWatches();
-    for (const { host } of this.hosted.values()) host.releaseWatches();
-  }
-
-  *#stores(): Generator<readonly [shard: number | null, store: KvStore]> {
-    yield [null, this.#plain.store];
-    for (const [shard, { store }] of this.#group.slots) if (store !== undefined) yield [shard, store];
-  }
-
-  #endWatches(): void {
-    const hosts = [this.#plain, ...Array.from(this.hosted.values(), ({ host }) => host)];
-    for (const result of hosts.flatMap((host) => host.endWatches())) this.#recallResults.add(result);
-  }
-
-  isRecall(result: unknown): boolean {
-    return this.#recallResults.has(result as object);
-  }
-
   onStateChange(): void {
     for (const { host } of this.hosted.values()) host.onStateChange();
-    if (this.#plain.context.leadingTerm() === 0) this.#exports.clear();
+    const isLeader = this.#plain.context.leadingTerm() !== 0;
+    if (!isLeader) this.#exports.clear();
   }
 
   stop(): void {
@@ -217,7 +179,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   #hostedAt([, shard, epoch]: Routed<unknown>): Hosted | undefined {
-    return this.#group.serving(shard, epoch) && this.hosted.get(shard);
+    const isServing = this.#group.serving(shard, epoch) !== undefined;
+    return isServing ? this.hosted.get(shard) : undefined;
   }
 
   // ---- requests -----------------------------------------------------------------------------------------------------
@@ -231,8 +194,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       ? "this store is sharded, and this client cannot route its calls; use connect() of a release with shards"
       : `this group holds shards as "${enrollment?.member[ShardMemberAt.name]}"; connect to the cluster with the shard map instead` +
         (enrollment?.mapAddress ? ` (${enrollment.mapAddress})` : "");
-    // A denial is `[index, why, isVersion, code, hasMap]`. `isVersion` is false, because no upgrade would help.
-    return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
+    const needsUpgrade = false;
+    const deny = (index: number): Denial => [index, why, needsUpgrade, SHARDED, hasMap];
+    return list.flatMap((what, index) => (isPlain(what) ? [deny(index)] : []));
   }
 
   get #isAwaitingShards(): boolean {
@@ -257,13 +221,19 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   annotate(ops: readonly AnyOp[], caller: Caller | undefined): readonly AnyOp[] {
     const plain: readonly AnyOp[] = this.#plain.annotate(ops as readonly (WriteOp | null)[], caller);
     if (!plain.some(needsAnnotation)) return plain;
-    return plain.map((op): AnyOp => {
-      if (!needsAnnotation(op)) return op;
-      const [kind, shard, epoch, inner] = op;
-      const stamped = setsTtl(inner) ? (this.#hostedAt(op)?.host.stamped(inner) ?? inner) : inner;
-      const isOwned = caller && this.#plain.context.hasOwners && stamped[0] === OpKind.grant;
-      return [kind, shard, epoch, isOwned ? (withOwners([stamped], caller)[0] as WriteOp) : stamped];
-    });
+    return plain.map((op) => (needsAnnotation(op) ? this.#annotateRouted(op, caller) : op));
+  }
+
+  #annotateRouted(op: Routed<WriteOp>, caller: Caller | undefined): Routed<WriteOp> {
+    const [kind, shard, epoch] = op;
+    let write = op[RoutedAt.inner];
+
+    const host = this.#hostedAt(op)?.host;
+    if (host !== undefined && setsTtl(write)) write = host.stamped(write);
+
+    const needsOwner = write[0] === OpKind.grant && this.#plain.context.hasOwners;
+    if (needsOwner && caller) write = withOwners([write], caller)[0] as WriteOp;
+    return [kind, shard, epoch, write];
   }
 
   hasSmallResult(op: AnyOp): boolean {
@@ -351,22 +321,32 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     }
     if (query[0] === ShardKind.report) return this.#report();
     if (query[0] === ShardKind.export) return this.#export(query);
+    return this.#answerRouted(query, caller, mayHold);
+  }
 
-    // The query is routed. Check that its shard is served here, and that its key belongs to that shard.
+  #answerRouted(query: Routed<Query | StreamQuery>, caller: Caller | undefined, mayHold?: boolean): unknown {
+    const shard = query[RoutedAt.shard];
+    const inner = query[RoutedAt.inner];
+
     const hosted = this.#hostedAt(query);
-    if (hosted === undefined) return this.#group.absenceOf(query[RoutedAt.shard]);
-    const key = keyOf(query[RoutedAt.inner]);
-    if (key !== undefined && !this.#group.isInShard(key, query[RoutedAt.shard])) return Outcome.misplaced;
+    if (hosted === undefined) return this.#group.absenceOf(shard);
+    const key = keyOf(inner);
+    if (key !== undefined && !this.#group.isInShard(key, shard)) return Outcome.misplaced;
 
     // Count the reads of data, for the shard's report.
-    if (key !== undefined || query[RoutedAt.inner][0] === QueryKind.list) hosted.reads++;
+    const isList = typeof inner !== "string" && inner[0] === QueryKind.list;
+    if (key !== undefined || isList) hosted.reads++;
 
     // A list whose prefix spans folders is part of a scan of all shards, so its page gets only a share of the bytes.
-    const [, , , inner] = query;
-    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix])) {
+    if (isList && !isWithinFolder(inner[ListQueryAt.prefix])) {
       return hosted.host.listPage(inner, SCAN_BYTES / (this.#group.enrollment?.count ?? 1));
     }
-    return hosted.host.answer(query[RoutedAt.inner], caller, mayHold);
+    return hosted.host.answer(inner, caller, mayHold);
+  }
+
+  /** Whether a long poll's result ends a watch because this replica has diverged. The service sends that at once. */
+  isRecall(result: unknown): boolean {
+    return this.#servedReads.isRecall(result);
   }
 
   // ---- exports ------------------------------------------------------------------------------------------------------
@@ -378,10 +358,12 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return { ...slot, store: slot.store as KvStore };
   }
 
+  /**
+   * Returns undefined if an export goes unconfirmed: the mover has not asked for a vote, or the group cannot hold one.
+   */
   #confirmationsForExport(needsVote = false): Confirmations | undefined {
-    return needsVote && supports(this.#plain.context.clusterVersion(), "confirmedMoves")
-      ? this.#confirmations
-      : undefined;
+    const isConfirmed = needsVote && supports(this.#plain.context.clusterVersion(), "confirmedMoves");
+    return isConfirmed ? this.#confirmations : undefined;
   }
 
   /** Delays the read of a part while the other replicas must first confirm the export (confirmations.ts). */

@@ -10,10 +10,11 @@ import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/
 import { SINCE } from "../../service/internal.js";
 import { checkConfig, leaveGroups, withoutIdentity, type ShardConfig, type ShardGroup } from "../config.js";
 import { CONFIG_KEY, CONFIGS, CURRENT_KEY, IDENTITIES, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
-import type { ShardMapState, StoreIdentity } from "../map.js";
+import type { Placement, ShardMapState, StoreIdentity } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, ShardMemberAt } from "../protocol.js";
 import { groupSnapshot, type SavedSlot } from "./group-snapshot.js";
 import { MAP_LIMITS, type GroupStore } from "./group-store.js";
+import type { Slot } from "./slot.js";
 import { emptySnapshot } from "./transfer.js";
 
 /** The identity of the new store, and the new addresses and the identity of every group in the backup. */
@@ -37,11 +38,15 @@ export type SavedGroup = Pick<GroupStore, "enrollment" | "mapOf" | "slots">;
  */
 export function outlineOf({ enrollment, mapOf, slots }: GroupStore): SavedGroup {
   const empty = new KvStore();
-  const outlined = Array.from(slots, ([shard, { epoch, state, store }]) => {
-    // A slot without a store stays without one. Only the map's store keeps its data.
-    return [shard, { epoch, state, ...(store && { store: shard === MAP_SHARD ? store : empty }) }] as const;
-  });
-  return { enrollment, mapOf, slots: new Map(outlined) };
+  const outlined = new Map<number, Slot>();
+  for (const [shard, { epoch, state, store }] of slots) {
+    if (store === undefined) {
+      outlined.set(shard, { epoch, state });
+    } else {
+      outlined.set(shard, { epoch, state, store: shard === MAP_SHARD ? store : empty });
+    }
+  }
+  return { enrollment, mapOf, slots: outlined };
 }
 
 /**
@@ -102,23 +107,34 @@ export class SavedStore {
       }
     }
 
-    // Find each shard's newest copy. The shard is missing if that copy is older than `minEpoch`, the highest epoch that
-    // the backup proves to have existed. The proof is the map's placement, or a group that has dropped the shard.
-    for (const { shard, owner, epoch } of state.placements) {
-      let newest: Copy | undefined;
-      let minEpoch = owner === null ? 0 : epoch;
-      for (const [name, { slots }] of this.members) {
-        const slot = slots.get(shard);
-        // A group drops a shard only after the next epoch has been published.
-        if (slot?.state === "gone" && slot.epoch >= epoch) minEpoch = Math.max(minEpoch, slot.epoch + 1);
-        if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0)) newest = { owner: name, epoch: slot.epoch };
-      }
-      if ((newest?.epoch ?? 0) < minEpoch) {
-        this.missing.push(shard);
+    for (const placement of state.placements) {
+      const newest = this.#newestCopyOf(placement.shard);
+      if ((newest?.epoch ?? 0) < this.#lastKnownEpochOf(placement)) {
+        this.missing.push(placement.shard);
       } else if (newest !== undefined) {
-        this.copies.set(shard, newest);
+        this.copies.set(placement.shard, newest);
       }
     }
+  }
+
+  #newestCopyOf(shard: number): Copy | undefined {
+    let newest: Copy | undefined;
+    for (const [name, { slots }] of this.members) {
+      const slot = slots.get(shard);
+      if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0)) newest = { owner: name, epoch: slot.epoch };
+    }
+    return newest;
+  }
+
+  /** Returns the highest epoch that a shard is known to have reached. A copy from an earlier epoch may lack writes. */
+  #lastKnownEpochOf({ shard, owner, epoch }: Placement): number {
+    let lastKnown = owner === null ? 0 : epoch;
+    for (const { slots } of this.members.values()) {
+      // A group drops a shard only after the next epoch has been published.
+      const slot = slots.get(shard);
+      if (slot?.state === "gone" && slot.epoch >= epoch) lastKnown = Math.max(lastKnown, slot.epoch + 1);
+    }
+    return lastKnown;
   }
 
   /** Returns a group's name in the store, or undefined if it has not joined. */
@@ -169,7 +185,8 @@ export class SavedStore {
    * Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the
    * newest.
    */
-  #buildMap({ id, floor, address, groups: groupsWithIdentity }: NewStore): KvStore {
+  #buildMap(next: NewStore): KvStore {
+    const { id, floor, address } = next;
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();
     void map.restore(emptySnapshot(floor));
@@ -182,10 +199,10 @@ export class SavedStore {
       if (!key.startsWith(STATE) && !key.startsWith(CONFIGS) && !lease) map.apply([OpKind.put, key, value], context);
     }
 
-    for (const [name, { clusterIdentity }] of groupsWithIdentity) {
+    for (const [name, { clusterIdentity }] of next.groups) {
       if (clusterIdentity) put(IDENTITIES + name, clusterIdentity);
     }
-    const groups = new Map(Array.from(groupsWithIdentity, ([name, group]) => [name, withoutIdentity(group)]));
+    const groups = new Map(Array.from(next.groups, ([name, group]) => [name, withoutIdentity(group)]));
     const relocated = (config: ShardConfig): ShardConfig => ({
       number: config.number,
       shards: config.shards.map((name) => (name !== null && groups.has(name) ? name : null)),

@@ -211,10 +211,15 @@ export class ShardServer extends KVServerBase {
  */
 export function startShardServer(options: ShardServerOptions): ShardServer {
   checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
-  // Every release with this function supports shards, so the group need not wait until all its servers have confirmed
-  // that version. A later version needs their confirmation, because one of them may run an older release.
-  // So the server claims to have reached the version with shards, unless `maxClusterVersion` is lower. `isNew` lets an
-  // empty group choose its first version with the answers of a majority.
-  const reached = Math.min(options.maxClusterVersion ?? SINCE.shards, SINCE.shards);
-  return new ShardServer({ clusterView: { isNew: () => true, reachedVersion: () => reached }, ...options });
+
+  // A group normally begins at the lowest cluster version, and raises it once all its servers have confirmed that they
+  // support more. Every release with this function supports shards, so the group may begin at that version. A later
+  // version still needs the confirmation, because a server may run an older release.
+  const initialVersion = Math.min(options.maxClusterVersion ?? SINCE.shards, SINCE.shards);
+  const clusterView = {
+    reachedVersion: () => initialVersion,
+    // An empty group of new servers chooses its first version as soon as a majority has answered.
+    isNew: () => true,
+  };
+  return new ShardServer({ clusterView, ...options });
 }

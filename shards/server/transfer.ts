@@ -37,6 +37,16 @@ const LENGTH_BYTES = 4;
  */
 type Changes = readonly [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
 
+/** The `Changes` that are being collected for one chunk. `bytes` is the encoded size of `ops`. */
+interface Batch {
+  revision: number;
+  keys: number;
+  readonly rules: number;
+  readonly historyBytes: number;
+  readonly ops: WriteOp[];
+  bytes: number;
+}
+
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
 export function emptySnapshot(floor: number): Iterable<Uint8Array> {
   const store = new KvStore();
@@ -62,7 +72,7 @@ export class Export {
   readBytes = 0;
   /** The chunks of the snapshot that have yet to be encoded, or null after the last one. */
   #snapshot: Iterator<Uint8Array> | null;
-  readonly #unencoded = new Queue<{ changes: Changes; bytes: number }>();
+  readonly #unencoded = new Queue<Batch>();
   #hasChanges = false;
   readonly #frames: Frame[] = [];
   #length = 0;
@@ -75,21 +85,26 @@ export class Export {
   /** Appends a write that has just been applied to `store`. */
   add(store: KvStore, op: WriteOp, { rules, limits: { historyBytes = 0 } }: WriteContext): void {
     const { length } = encodeIntoSharedBuffer(op);
+    const batch = this.#batchFor(rules, historyBytes);
 
-    // The write joins the last batch, unless that batch is full or has another context. A batch's tuple is `Changes`.
-    let last = this.#unencoded.length === 0 ? undefined : this.#unencoded.at(this.#unencoded.length - 1);
-    const [, , lastRules, lastHistoryBytes] = last?.changes ?? [];
-    if (last === undefined || last.bytes >= CHANGES_BYTES || lastRules !== rules || lastHistoryBytes !== historyBytes) {
-      // The two zeros stand for the revision and the number of keys, which are set below.
-      this.#unencoded.push((last = { changes: [0, 0, rules, historyBytes, []], bytes: 0 }));
-    }
-
-    // Add the write, and record the store's revision and size after it, against which the target checks its replay.
-    const [, , , , ops] = last.changes;
-    ops.push(op);
-    last.changes = [store.revision, store.size, rules, historyBytes, ops];
-    last.bytes += length;
+    batch.ops.push(op);
+    batch.bytes += length;
     this.changedBytes += length;
+
+    // The target checks its replay against these two.
+    batch.revision = store.revision;
+    batch.keys = store.size;
+  }
+
+  /** Returns the last batch, or appends a new one if that is full or has another context. */
+  #batchFor(rules: number, historyBytes: number): Batch {
+    const last = this.#unencoded.length === 0 ? undefined : this.#unencoded.at(this.#unencoded.length - 1);
+    const hasSameContext = last?.rules === rules && last.historyBytes === historyBytes;
+    if (hasSameContext && last.bytes < CHANGES_BYTES) return last;
+
+    const batch: Batch = { revision: 0, keys: 0, rules, historyBytes, ops: [], bytes: 0 };
+    this.#unencoded.push(batch);
+    return batch;
   }
 
   /**
@@ -140,7 +155,8 @@ export class Export {
     // An empty chunk separates the snapshot from the first chunk of writes.
     if (!this.#hasChanges) this.#append(new Uint8Array(0));
     this.#hasChanges = true;
-    this.#append(encodeIntoSharedBuffer(batch.changes));
+    const changes: Changes = [batch.revision, batch.keys, batch.rules, batch.historyBytes, batch.ops];
+    this.#append(encodeIntoSharedBuffer(changes));
     return true;
   }
 

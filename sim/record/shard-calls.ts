@@ -2,10 +2,8 @@
 
 import {
   AdminCommandAt,
-  DropAt,
   EnrollAt,
   ExportQueryAt,
-  FreezeAt,
   RepairKind,
   type RepairCommand,
   InstallAt,
@@ -31,7 +29,7 @@ export function describeShardCall(
     case ShardKind.enroll:
       return `enroll as group ${call[EnrollAt.member][ShardMemberAt.name]}`;
     case ShardKind.freeze:
-      return `freeze shard ${call[FreezeAt.shard]} epoch ${call[FreezeAt.epoch]}`;
+      return `freeze shard ${call[AdminCommandAt.shard]} epoch ${call[AdminCommandAt.epoch]}`;
     case ShardKind.install:
       return `install shard ${call[InstallAt.shard]} epoch ${call[InstallAt.epoch]}, ${call[InstallAt.bytes].length} bytes at offset ${call[InstallAt.offset]}`;
     case ShardKind.activate:
@@ -39,7 +37,7 @@ export function describeShardCall(
     case ShardKind.resume:
       return `resume shard ${call[AdminCommandAt.shard]} after epoch ${call[AdminCommandAt.epoch]}`;
     case ShardKind.drop:
-      return `drop shard ${call[DropAt.shard]} epoch ${call[DropAt.epoch]}`;
+      return `drop shard ${call[AdminCommandAt.shard]} epoch ${call[AdminCommandAt.epoch]}`;
     case ShardKind.claim: {
       const [, shard, epoch, bytes] = call;
       return `reserve ${bytes} bytes for shard ${shard} epoch ${epoch}`;
