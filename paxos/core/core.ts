@@ -5,7 +5,15 @@ import { ServerCore, type CoreOptions, type Protocol } from "../../consensus/cor
 import type { AcceptorProgress } from "./acceptor-progress.js";
 import { handleAccept, handlePrepare } from "./promises.js";
 import { maybeCommit } from "./commit.js";
-import { append, becomeLeader, handleAcceptReply, handOver, heartbeat, sendAccepts, sendHeartbeat } from "./leader.js";
+import {
+  becomeLeader,
+  handleAcceptReply,
+  handOver,
+  heartbeat,
+  proposeUnlessStopped,
+  sendAccepts,
+  sendHeartbeat,
+} from "./leader.js";
 import { handleLearn, handleLearnReply, handleLearnUnanswered } from "./learner.js";
 import { handlePrepareReply, handleTakeOver, prepare, requestPromise } from "./prepare.js";
 import { PaxosState } from "./state.js";
@@ -41,7 +49,7 @@ const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
       (state.role === "precandidate" ? prepare : becomeLeader)(state);
     }
   },
-  append,
+  append: proposeUnlessStopped,
   proposeMembers,
   replicate: sendAccepts,
   sendHeartbeat,

@@ -22,25 +22,26 @@ const NO_DATA = new Uint8Array(0);
  * the new members (stop-sign.ts).
  */
 export function becomeLeader(state: PaxosState): void {
+  // This phase 1 has succeeded, so the next one must not count as its retry (prepare.ts).
   state.preparedAt = -Infinity;
   state.electedAt = state.now;
-
-  // `adopted` holds the votes that the promises reported. Up to `chosenBefore` every instance is known to be chosen,
-  // from a promise or from this server's own commit index, so the leader proposes only after it.
-  const { adopted, log, term: ballot } = state;
-  const chosenBefore = Math.max(state.chosenBefore, state.commitIndex);
   state.becomeLeader();
-  state.chosenBefore = chosenBefore;
+
+  // The leader proposes only after the last instance known to be chosen, from a promise or its own commit index.
+  // `adopted` holds the votes that the promises reported.
+  const { adopted, log, term: ballot } = state;
+  const lastChosen = Math.max(state.chosenBefore, state.commitIndex);
+  state.chosenBefore = lastChosen;
 
   // Extend the log to the last instance in use, so that new values go after it. That stores no values, so the log may
   // have holes, also at its end.
-  let last = Math.max(chosenBefore, log.lastIndex);
+  let last = Math.max(lastChosen, log.lastIndex);
   for (const instance of adopted.keys()) if (instance > last) last = instance;
   log.extendTo(last);
 
   const noop = makeEntry(ballot, EntryType.noop, NO_DATA);
   const entries: Entry[] = [];
-  for (let i = chosenBefore + 1; i <= last && i <= state.stopAt; i++) {
+  for (let i = lastChosen + 1; i <= last && i <= state.stopAt; i++) {
     entries.push(adopted.get(i)?.entry ?? noop);
     if (entries.at(-1)?.type === EntryType.members) state.stopAt = i;
   }
@@ -48,8 +49,8 @@ export function becomeLeader(state: PaxosState): void {
   // `lastProposed` is derived from the log's end and `stopAt`, so it already covers `entries`.
   state.recoveredTo = state.lastProposed;
   adopted.clear();
-  voteAsLeader(state, chosenBefore + 1, entries);
-  if (state.learnFrom !== null) noteChosen(state, chosenBefore, state.learnFrom);
+  voteAsLeader(state, lastChosen + 1, entries);
+  if (state.learnFrom !== null) noteChosen(state, lastChosen, state.learnFrom);
 }
 
 /** The leader is an acceptor too; its disk write runs in parallel with its messages. */
@@ -63,7 +64,7 @@ function voteAsLeader(state: PaxosState, first: number, entries: readonly Entry[
  * Like `propose`, but refuses while a membership change is pending (`stopAt` is set). Returns the instance of the first
  * value, or 0 if it has refused.
  */
-export function append(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
+export function proposeUnlessStopped(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
   return state.stopAt === Infinity ? propose(state, type, data) : 0;
 }
 
@@ -144,10 +145,11 @@ export function sendHeartbeat(state: PaxosState, acceptor: AcceptorProgress): vo
 function send(state: PaxosState, acceptor: AcceptorProgress, first: number, entries: readonly Entry[]): number {
   const seq = state.nextSeq();
 
-  // While `sentCommit` lags, the leader owes the acceptor a heartbeat with the commit index. An acceptor fetches
-  // skipped instances only on a heartbeat, so an Accept with entries settles that debt only if `sentCommit` already
-  // covers all that was skipped.
-  if (entries.length === 0 || acceptor.sentCommit >= acceptor.skippedTo) acceptor.sentCommit = state.commitIndex;
+  // While `sentCommit` is below the commit index, the acceptor is due a heartbeat. Only a heartbeat makes it fetch the
+  // chosen instances that `sendAccepts` has skipped. So if there are such, an Accept with entries leaves it due.
+  const isHeartbeat = entries.length === 0;
+  const knowsOfSkipped = acceptor.sentCommit >= acceptor.skippedTo;
+  if (isHeartbeat || knowsOfSkipped) acceptor.sentCommit = state.commitIndex;
 
   const accept: Accept = {
     type: "accept",

@@ -45,10 +45,10 @@ export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entrie
   requestChosen(state);
 }
 
-/** Records that server `from` knows the chosen values up to `index`. */
-export function noteChosen(state: PaxosState, index: number, from: number): void {
+/** Records that server `source` knows the chosen values up to `index`. */
+export function noteChosen(state: PaxosState, index: number, source: number): void {
   if (index > state.knownCommit) state.knownCommit = index;
-  state.learnFrom = from;
+  state.learnFrom = source;
 }
 
 /**
@@ -69,9 +69,10 @@ export function requestChosen(state: PaxosState): void {
   const incoming = state.incomingSnapshot?.source === learnFrom ? state.incomingSnapshot : null;
   const receivedBytes = incoming?.received ?? 0;
 
-  // `learnRequests.offset` is where the window of requests begins in the snapshot. Restart the window if the source has
-  // changed, or if the window does not begin at the first missing byte.
-  if (learnFrom !== state.learnAsked || receivedBytes !== learnRequests.offset) {
+  // The requests in flight form a sliding window over the snapshot's bytes. It must begin at the first missing byte.
+  const isSourceNew = learnFrom !== state.learnAsked;
+  const isWindowMisplaced = learnRequests.offset !== receivedBytes;
+  if (isSourceNew || isWindowMisplaced) {
     // Wait for the requests in flight, which another server may still answer.
     if (learnRequests.inflightMessages > 0) return;
     learnRequests.restartAt(receivedBytes);
@@ -81,24 +82,28 @@ export function requestChosen(state: PaxosState): void {
   // The window admits a single request until a snapshot chunk has been acknowledged. So this loop requests values one
   // batch at a time, and pipelines only chunks.
   while (learnRequests.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
-    // Stop once all chunks are requested. When none is in flight any more, one further request goes out: a spooled
-    // snapshot is installed only on a reply that arrives after its last chunk is on disk.
-    if (incoming !== null && learnRequests.nextOffset >= incoming.size && learnRequests.inflightMessages > 0) return;
+    // A spooled snapshot is installed only on a reply that arrives after its last chunk is on disk. So one further
+    // request follows those for the chunks, but only once they have all been answered.
+    const areAllRequested = incoming !== null && learnRequests.nextOffset >= incoming.size;
+    if (areAllRequested && learnRequests.inflightMessages > 0) return;
     sendLearn(state, learnFrom, incoming);
   }
 }
 
-/**
- * Whether to give up on the Learn requests in flight. On a reliable network a late reply usually means a slow link,
- * which a retry would only clog. But a source whose disk is full or hangs never replies. So the learner gives up after
- * a long time, in two cases: if it is the leader, for which the whole group waits, or if another server has reported
- * that it has the values. That time doubles with each attempt, so that even the slowest link succeeds.
- */
+/** Whether to give up on the Learn requests in flight. */
 function isOverdue(state: PaxosState): boolean {
   const { config, learnAsked, learnFrom, learnRequests, now } = state;
-  const timeouts = (now - learnRequests.oldestSentAt) / config.electionTimeoutMinMs;
-  if (config.lossyNetwork) return timeouts >= LEARN_TIMEOUT_FRACTION * state.learnTimeoutFactor;
-  return timeouts >= STALLED_TIMEOUTS * 2 ** state.learnTimeouts && (state.isLeader() || learnFrom !== learnAsked);
+  const waitedElectionTimeouts = (now - learnRequests.oldestSentAt) / config.electionTimeoutMinMs;
+  if (config.lossyNetwork) return waitedElectionTimeouts >= LEARN_TIMEOUT_FRACTION * state.learnTimeoutFactor;
+
+  // On a reliable network a late reply usually means a slow link, which a retry would only clog. But a source whose
+  // disk is full or hangs never replies. The limit doubles with each attempt, so that even the slowest link succeeds.
+  const earlierAttempts = state.learnTimeouts;
+  const hasStalled = waitedElectionTimeouts >= STALLED_TIMEOUTS * 2 ** earlierAttempts;
+
+  // Giving up is worth it for the leader, for which the whole group waits, or if another server has the values.
+  const hasOtherSource = learnFrom !== learnAsked;
+  return hasStalled && (state.isLeader() || hasOtherSource);
 }
 
 function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnapshot | null): void {
@@ -106,7 +111,8 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
   const seq = state.nextSeq();
   const snapshotIndex = incoming?.index ?? 0;
   const offset = learnRequests.nextOffset;
-  const message: Learn = { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale };
+  const firstMissing = commitIndex + 1;
+  const message: Learn = { type: "learn", sender, seq, from: firstMissing, snapshotIndex, offset, scale };
 
   // To reach the leader, use the address from its heartbeat. The member list that this server has learned so far may
   // lack the leader, or have its old address.
@@ -143,12 +149,14 @@ function tryNextSource(state: PaxosState): void {
 /**
  * Whether a new leader has failed to fetch the values up to `chosenBefore` from any server: the one that reported them
  * as chosen is down, or has restarted with a lower commit index. A majority still has the votes, so a new phase 1 finds
- * them. Failures within an election timeout do not suffice, because over a long link the connections may still be
- * opening. For the same reason the first source, which may be the only one with the values, gets a second attempt.
+ * them.
  */
 export function isLearningStuck(state: PaxosState): boolean {
+  // Early failures prove nothing, because over a long link the connections may still be opening.
   if (state.now - state.electedAt < state.config.electionTimeoutMinMs) return false;
-  // A stalled source gets no second attempt, because the group would wait twice as long again.
+
+  // Each server gets one attempt. The first source gets a second, because it may be the only one with the values. But
+  // if a source has stalled, that attempt would make the group wait twice as long again.
   const hasStalled = !state.config.lossyNetwork && state.learnTimeouts > 0;
   const attempts = state.members.others.length + (hasStalled ? 0 : 1);
   return state.commitIndex < state.chosenBefore && state.learnFailures >= attempts;
@@ -172,8 +180,8 @@ export function handleLearn(state: PaxosState, request: number, message: Learn):
   // If this replica's state machine has diverged from the others, its snapshots up to `withheldIndex` may be wrong and
   // must not spread. An empty reply makes the learner ask the next server.
   if (state.snapshotIndex <= state.withheldIndex) return state.reply(request, empty);
-  const { slice, ...fields } = chunkFor(state, message);
-  state.reply(request, { ...empty, ...fields }, slice);
+  const { slice, ...snapshotAndChecksum } = chunkFor(state, message);
+  state.reply(request, { ...empty, ...snapshotAndChecksum }, slice);
 }
 
 /**
@@ -205,12 +213,12 @@ function chunkFor(
 
 // ---- handling the source's replies -----------------------------------------------------------------------------------
 
-export function handleLearnReply(state: PaxosState, from: number, message: LearnReply): void {
+export function handleLearnReply(state: PaxosState, source: number, message: LearnReply): void {
   if (!state.learnRequests.isInflight(message.seq)) return noteLateReply(state);
 
   const before = state.commitIndex;
   if (message.snapshot !== null) {
-    if (!receiveChunk(state, from, message, message.snapshot)) return tryNextSource(state);
+    if (!receiveChunk(state, source, message, message.snapshot)) return tryNextSource(state);
   } else {
     state.learnRequests.restartAt(0);
     takeChosen(state, message.chosen);
@@ -221,7 +229,7 @@ export function handleLearnReply(state: PaxosState, from: number, message: Learn
   if (state.commitIndex >= state.knownCommit) state.learnTimeoutFactor = 1;
   state.learnScale = Math.min(state.learnScale * 2, MAX_SCALE);
 
-  if (message.commitIndex > state.knownCommit) noteChosen(state, message.commitIndex, from);
+  if (message.commitIndex > state.knownCommit) noteChosen(state, message.commitIndex, source);
   if (state.isLeader()) maybeCommit(state);
   requestChosen(state);
 }
@@ -264,7 +272,7 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
 }
 
 /** Stores the snapshot chunk of a reply, and installs a complete snapshot. Returns false if it is useless. */
-function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnReply, chunk: SnapshotChunk): boolean {
+function receiveChunk(state: PaxosState, source: number, { seq, checksum }: LearnReply, chunk: SnapshotChunk): boolean {
   const { ballot, data, index, memberList, members, membersIndex, offset, size, term } = chunk;
   const { incomingSnapshot: before, learnRequests } = state;
   if (index <= state.commitIndex) {
@@ -272,7 +280,7 @@ function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnR
     return false;
   }
 
-  const incoming = state.incomingFrom(from, index, size);
+  const incoming = state.incomingFrom(source, index, size);
   // The other requests in flight are for a snapshot that has been replaced.
   if (incoming !== before) learnRequests.restartAt(0);
   if (!state.addChunk(incoming, offset, data)) return false;
@@ -280,7 +288,7 @@ function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnR
   state.learnFailures = 0;
   if (!incoming.isComplete(state.durableWrite)) return true;
 
-  const whole = state.takeIncoming(from, checksum);
+  const whole = state.takeIncoming(source, checksum);
   learnRequests.restartAt(0);
   if (whole === null) return false;
   state.observeTerm(ballot);

@@ -22,42 +22,43 @@ export function checkProposer(ballot: number, sender: number): void {
 export function handlePrepare(state: PaxosState, request: number, message: Prepare): void {
   checkProposer(message.ballot, message.sender);
   const granted = decidePromise(state, message);
+  if (message.probe) return answerProbe(state, request, message, granted);
+  if (!granted) return state.reply(request, makePrepareReply(state, message, granted, [], 0));
 
-  let votes: InstanceVote[] = [];
+  const isNew = message.ballot > state.term;
+  if (isNew) state.becomeFollower(message.ballot, null);
+
+  // The proposer fetches chosen values as a learner. It needs every vote after the commit index.
+  const from = Math.max(message.from, state.commitIndex + 1);
+  const votes = state.log.votesFrom(from, state.log.lastIndex, state.config.maxAppendBytes);
+
   // A long promise is sent in pages. `next` is the first instance of the next page, or 0 if this is the last.
-  let next = 0;
-  if (granted && !message.probe) {
-    const isNew = message.ballot > state.term;
-    if (isNew) state.becomeFollower(message.ballot, null);
+  const last = votes.at(-1)?.instance ?? state.log.lastIndex;
+  const next = last < state.log.lastIndex ? last + 1 : 0;
 
-    // The proposer fetches chosen values as a learner. It needs every vote after the commit index.
-    const from = Math.max(message.from, state.commitIndex + 1);
-    votes = state.log.votesFrom(from, state.log.lastIndex, state.config.maxAppendBytes);
-    const last = votes.at(-1)?.instance ?? state.log.lastIndex;
-    if (last < state.log.lastIndex) next = last + 1;
-    // Give the candidate time, also for each further page of a promise. Otherwise two servers with slow promises would
-    // livelock, preempting each other with new ballots forever.
-    // The wait is capped at a quarter of what a proposer allows its own phase 1.
-    if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
+  // Put off this server's own election while the proposer collects its promises, page by page. Otherwise two servers
+  // with slow promises would livelock, preempting each other with new ballots forever. The wait is shorter than the
+  // proposer's own, because the proposer may have crashed.
+  if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
+  state.reply(request, makePrepareReply(state, message, granted, votes, next));
+}
+
+/**
+ * Answers a probe, which shows that its sender suspects the leader. If this server does too, it may be sending probes
+ * of its own before its election timer fires (`earlyElection`).
+ */
+function answerProbe(state: PaxosState, request: number, message: Prepare, granted: boolean): void {
+  if (granted) {
+    // Stop probing, so that the two do not compete. If both are already probing, the lower id carries on.
+    state.stopPreVotesInFavorOf(message.sender);
+  } else {
+    // The sender may now grant a probe that it refused earlier.
+    state.earlyElection?.resume(state.now);
   }
 
-  // When the leader seems to have crashed, this server sends probes of its own before its election timer fires
-  // (`earlyElection`). After granting another server's probe, it stops them, so that the two do not compete. If both
-  // are already probing, the lower id carries on.
-  if (granted && message.probe) state.stopPreVotesInFavorOf(message.sender);
-
-  // A refused probe shows that its sender now suspects the leader too. The sender may therefore grant a probe that it
-  // refused earlier, so this server resumes its own.
-  if (!granted && message.probe) state.earlyElection?.resume(state.now);
-
-  const reply = makePrepareReply(state, message, granted, votes, next);
   // A probe promises nothing, so its reply does not wait for the votes that a slow disk is syncing. If it did, this
   // server's own timer would fire meanwhile, and the two proposers would duel.
-  if (message.probe) {
-    state.replyAfterHardState(request, reply);
-  } else {
-    state.reply(request, reply);
-  }
+  state.replyAfterHardState(request, makePrepareReply(state, message, granted, [], 0));
 }
 
 function makePrepareReply(
@@ -88,9 +89,9 @@ function decidePromise(
   const isLeaderApproved = sender === state.leader || (handover !== 0 && handover === state.term);
   if (ballot > state.term && !isLeaderApproved && state.leaderIsAlive()) return false;
 
-  // `isSyncingVote` means that this server's last promise is still waiting for a slow disk. The ballot that it promised
-  // may yet succeed, so the server encourages no rival.
-  if (probe && state.isSyncingVote) return false;
+  // If this server's last promise is still waiting for a slow disk, that ballot may yet succeed, so encourage no rival.
+  const isSyncingPromise = state.isSyncingVote;
+  if (probe && isSyncingPromise) return false;
 
   // A real Prepare is granted at this point. A probe must meet two more conditions:
   // - Its ballot is higher than the promised one.
@@ -105,7 +106,7 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
   const isAccepted = ballot >= state.term;
   if (isAccepted) {
     checkValues(state, message);
-    checkMemory(state, message);
+    reserveMemoryAfterHole(state, message);
     state.followLeader(ballot, sender);
     vote(state, message);
     learnFromLeader(state, message);
@@ -126,10 +127,10 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     wholeTo: state.log.wholeTo,
   };
 
-  // A heartbeat's reply normally waits only for the promise to be durable. But it waits for all writes while the write
-  // that records new members is pending, because the leader takes the reported commit index as proof that this server
-  // will still know those members after a restart.
-  if (isHeartbeat && state.durableWrite >= state.membersWrite) {
+  // A heartbeat's reply need not wait for the votes to be durable, only for the promise and the current members. The
+  // leader takes the reported commit index as proof that this server will still know those members after a restart.
+  const mayReplyEarly = isHeartbeat && state.durableWrite >= state.membersWrite;
+  if (mayReplyEarly) {
     state.replyAfterHardState(request, reply);
   } else {
     state.reply(request, reply);
@@ -162,10 +163,11 @@ function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first 
 }
 
 /**
- * Refuses votes after a hole in the log once they would fill the memory. Only the values that this server knows to be
- * chosen can be dropped from memory, and a hole stops its commit index, so it must catch up first.
+ * Counts the bytes of the votes after a hole in the log, and refuses such votes once they would fill the memory. Only
+ * the values that this server knows to be chosen can be dropped from memory, and a hole stops its commit index, so it
+ * must catch up first.
  */
-function checkMemory(state: PaxosState, { entries, first }: Accept): void {
+function reserveMemoryAfterHole(state: PaxosState, { entries, first }: Accept): void {
   const { log, memoryBytes } = state;
   // The log has no hole up to `wholeTo`. `bytesBehindHole` counts the votes in the instances after the first hole.
   if (log.wholeTo >= log.lastIndex) state.bytesBehindHole = 0;

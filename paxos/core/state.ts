@@ -101,14 +101,6 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   /** The commit index in the last hard state written. */
   #storedCommit = 0;
 
-  /**
-   * @deprecated Use `learnRequests`.
-   * @hidden
-   */
-  get questions(): Window {
-    return this.learnRequests;
-  }
-
   constructor(options: CoreOptions) {
     const { head, rows } = options.stored;
 
@@ -256,5 +248,13 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     if (!isChanged && this.commitIndex === this.#storedCommit) return null;
     this.#storedCommit = this.commitIndex;
     return [this.term, this.votedFor, this.commitIndex];
+  }
+
+  /**
+   * @deprecated Use `learnRequests`.
+   * @hidden
+   */
+  get questions(): Window {
+    return this.learnRequests;
   }
 }

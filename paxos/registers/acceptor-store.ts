@@ -41,7 +41,7 @@ class KeyRegisters {
   readonly chosen = new Set<number>();
 
   /** Raises `top` to `version` if that register has a vote. */
-  note(version: number, { votedBallot }: AcceptorState): void {
+  raiseTop(version: number, { votedBallot }: AcceptorState): void {
     // Proposer ids start at 1, so a ballot with the id 0 means that there is no vote.
     if (version > this.top && votedBallot.proposerId > 0) this.top = version;
   }
@@ -74,10 +74,10 @@ export class AcceptorStore {
   #lastWrite: Promise<void> | null = null;
   #failure: AcceptorFailedError | null = null;
 
-  /** The journal is compacted when it exceeds both `snapshotFrom` bytes and twice the size of the last snapshot. */
-  constructor(storage: Storage, snapshotFrom: number) {
+  /** The journal is compacted when it exceeds both `minJournalBytes` and twice the size of the last snapshot. */
+  constructor(storage: Storage, minJournalBytes: number) {
     this.#storage = storage;
-    this.#minJournalBytes = snapshotFrom;
+    this.#minJournalBytes = minJournalBytes;
     const { snapshot, rows } = storage.load();
     if (snapshot) this.#restore(concatBytes(snapshot.data.parts));
     for (const row of rows) this.#replay(decodeRow(row as Row));
@@ -108,7 +108,8 @@ export class AcceptorStore {
     const registers = this.#keys.get(key);
     const at = version ?? registers?.top ?? -1;
     // Only an explicit version can have been trimmed. The reply then says so, instead of reporting a vote.
-    const reply = (version === undefined ? null : this.#trimmed({ key, version })) ?? reportOf(registers, at);
+    const trimmed = version === undefined ? null : this.#trimmed({ key, version });
+    const reply = trimmed ?? reportOf(registers, at);
     await this.#durable();
     return reply;
   }
@@ -184,7 +185,7 @@ export class AcceptorStore {
   #install({ key, version }: Register, acceptor: Acceptor): void {
     const registers = this.#registersOf(key);
     registers.acceptors.set(version, acceptor);
-    registers.note(version, acceptor.state);
+    registers.raiseTop(version, acceptor.state);
   }
 
   #registersOf(key: string): KeyRegisters {
@@ -214,8 +215,12 @@ export class AcceptorStore {
 
   #startWrite(write: StorageWrite): void {
     this.#lastWrite = new Promise((resolve, reject) => {
-      // The first failure is kept in `#failure`, and every later failure is reported as that one.
-      this.#storage.write(write, (error) => (error === null ? resolve() : reject((this.#failure ??= failed(error)))));
+      this.#storage.write(write, (error) => {
+        if (error === null) return resolve();
+        // Every later failure is reported as the first one.
+        this.#failure ??= new AcceptorFailedError(error);
+        reject(this.#failure);
+      });
     });
     // Avoid an unhandled rejection. `#durable` reports the failure to current and later requests.
     this.#lastWrite.catch(() => {});
@@ -247,8 +252,6 @@ export class AcceptorStore {
     this.#install(record, acceptor);
   }
 }
-
-const failed = (error: Error): AcceptorFailedError => new AcceptorFailedError(error);
 
 function reportOf(registers: KeyRegisters | undefined, version: number): VoteReport {
   const { votedBallot, votedValue, author } = (registers?.acceptors.get(version) ?? new Acceptor()).state;

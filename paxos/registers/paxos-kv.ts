@@ -132,7 +132,10 @@ class Store implements PaxosKV {
         const top = await this.#findHighestVote(key, signal);
 
         // If the latest version has a vote, complete its write. Start over if it was trimmed meanwhile.
-        if (top.proposal !== null && (await this.#repair(key, top, signal)) === null) continue;
+        if (top.proposal !== null) {
+          const repaired = await this.#repair(key, top, signal);
+          if (repaired === null) continue;
+        }
 
         const version = top.version + 1;
         if (!Number.isSafeInteger(version)) {
@@ -194,11 +197,11 @@ class Store implements PaxosKV {
   /** Retries with backoff until an attempt returns a result other than null. */
   async #retryUntilResult<T>(signal: AbortSignal, attempt: () => Promise<T | null>): Promise<T> {
     const backoff = proposerBackoff(this.#random);
-    // The loop's update clause sleeps before each retry.
-    for (; ; await this.#runtime.clock.sleep(backoff.next(), signal)) {
+    for (;;) {
       signal.throwIfAborted();
       const result = await attempt();
       if (result !== null) return result;
+      await this.#runtime.clock.sleep(backoff.next(), signal);
     }
   }
 

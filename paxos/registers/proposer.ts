@@ -199,8 +199,8 @@ export class Proposer {
     /** Ballots under which the value was proposed as this call's own. */
     const authored: Ballot[] = [];
 
-    // The loop's update clause sleeps before each retry, so every `continue` backs off.
-    for (; ; await this.#runtime.clock.sleep(backoff.next(), signal)) {
+    for (let attempt = 0; ; attempt++) {
+      if (attempt > 0) await this.#runtime.clock.sleep(backoff.next(), signal);
       signal.throwIfAborted();
 
       // A read first tries to do without Paxos.
@@ -220,22 +220,26 @@ export class Proposer {
         continue;
       }
 
-      // No acceptor of the quorum has voted, so nothing is chosen, and a read has nothing to propose.
-      if (promises.found === null && own === null) return null;
-
-      // The register is free, so the caller's new value goes out with this ballot as its author.
-      if (promises.found === null && own?.author === null) {
+      // If no acceptor of the quorum has voted, nothing is chosen. A read ends here, and a write may use its value.
+      const isFree = promises.found === null;
+      if (isFree && own === null) return null;
+      const isNewValue = isFree && own?.author === null;
+      if (isNewValue) {
         authored.push(this.#ballot);
         this.#hasProposed = true;
       }
 
-      // A value that phase 1 found takes precedence, because it may already be chosen.
-      const { value, author } = promises.found ?? (own as Own);
+      // A value that phase 1 found takes precedence, because it may already be chosen. Only a new value lacks an
+      // author.
+      const proposal = promises.found ?? (own as Own);
+      const author = proposal.author ?? this.#ballot;
 
-      const votes = await this.phase2(value, undefined, author ?? this.#ballot);
+      const votes = await this.phase2(proposal.value, undefined, author);
       if (votes.ok) {
         this.#acceptors.notify(METHODS.learn, { ...this.register, ballot: this.#ballot });
-        return { value, ours: authored.some((ballot) => compareBallots(ballot, author ?? this.#ballot) === 0) };
+        // The value is the caller's also if an earlier round proposed it, and this round has found it.
+        const ours = authored.some((ballot) => compareBallots(ballot, author) === 0);
+        return { value: proposal.value, ours };
       }
       this.outbid(votes.highest);
     }
