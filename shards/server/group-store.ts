@@ -86,7 +86,9 @@ export class GroupStore extends KvStore {
     // expression extracts the id instead of `JSON.parse`.
     const [json] = map.query(STORE_KEY) ?? [];
     const match = /"id":"([^"]*)"/.exec(String(json));
-    return match?.[1] ?? "";
+    if (match === null) return "";
+    const [, id] = match;
+    return id as string;
   }
 
   /** The number of shards for whose move the map records a problem. */
