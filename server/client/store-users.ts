@@ -80,7 +80,9 @@ async function spreadInStore(
   // change: the store is not sharded, or the user to remove does not exist.
   const recordMiss = (place: string) => (error: unknown) => {
     if (!(error instanceof KvraftError)) throw error;
-    if (!(error instanceof NotShardedError) && error.code !== "NO_SUCH_USER") missed.push({ place, error });
+    // When a user is added, NO_SUCH_USER means that the cluster has reached its limit of users.
+    const isAlreadyRemoved = record === null && error.code === "NO_SUCH_USER";
+    if (!(error instanceof NotShardedError) && !isAlreadyRemoved) missed.push({ place, error });
   };
 
   const map = await mapClient.shards.groups({ timeoutMs }).catch(recordMiss("the groups in the shard map"));

@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { connect, countKeys, type KvClient, type KvNode, type NodeOptions } from "../../server/index.js";
 import { StoreRoutes } from "../../server/shards/store-routes.js";
+import { setUser } from "../../server/users/users.js";
 import { ShardKind } from "../../shards/internal.js";
 import { Groups } from "../../shards/mover/groups.js";
 import { socketsOf } from "../../sim/internal.js";
@@ -164,3 +165,18 @@ test("certificates of one authority work in all clusters of a store", async () =
   expect((await owner.shards.leave("east", { abandon: true })).abandoned!.lost).toMatchObject([{ to: "home" }]);
   await clerk.put("app/k", "new");
 });
+
+test(
+  "adding a user names a cluster of the store that has reached its limit of users",
+  shardedStory(async (nodes) => {
+    const owner = await nodes.startStore();
+    nodes.machines.crash(3);
+    const west = await nodes.machines.start(3, { nodes: [nodes.machines.addressOf(3)] });
+    const user = { role: "client", read: [], write: [], verifier: null } as const;
+    await Promise.all(Array.from({ length: 9999 }, (_, i) => west.changeUsers(setUser({ ...user, name: `u${i}` }))));
+
+    const limit = { code: "NO_SUCH_USER", message: expect.stringContaining("the limit of 10000 users is reached") };
+    await expect(nodes.connect([3]).users.set("web")).rejects.toMatchObject(limit);
+    await expect(owner.users.set("web")).rejects.toThrow(/has not reached group west .*limit of 10000 users/);
+  }),
+);
