@@ -66,7 +66,10 @@ const OBJECT_BYTES = 200;
 const REFERENCE_BYTES = 8;
 /** A range may collect this many changes of a revision even if the memory share is used up. */
 const GUARANTEED_CHANGES = 16;
-/** Dispatching a bulk delete decodes the deleted items into objects, which may fill this fraction of the heap. */
+/**
+ * Dispatching a bulk delete decodes the deleted items into objects, which may fill this fraction of the heap. It is the
+ * same fraction that a store may fill if it keeps its items as objects.
+ */
 const DECODED_FRACTION = 1 / 3;
 /** With this cluster version, `heapBytesOf` measures an item as an object, and not as a record in a packed page. */
 const AS_OBJECT = SINCE.surcharges;

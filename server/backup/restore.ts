@@ -145,8 +145,8 @@ export interface RestoreReport extends RestoredCluster {
   /** Whether the jobs begin anew. Otherwise they run again for periods after `lastRunMs`. */
   readonly areMissedJobsSkipped: boolean;
   /**
-   * The users, including those that were removed after the backup. A user's secret derives from the secret of the
-   * nodes, so it works only if the new nodes are given the same secret as the old ones.
+   * The users, including those that were removed after the backup. A user's secret contains the public key of the
+   * nodes' secret, so it works only if the new nodes are given the same secret as the old ones.
    */
   readonly users: readonly string[];
 }
