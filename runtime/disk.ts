@@ -60,16 +60,16 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
-/** A built-in disk offers this under `Internal.probe`, so that a node can tell whether its files are still there. */
+/**
+ * Lets a running node check that its files are still there. Only kvraft's own disks have one, in a property whose key
+ * is the symbol `Internal.probe` (internal-keys.ts).
+ */
 export interface FileProbe {
   /** The disk whose paths the probe understands. */
   readonly disk: Disk;
   /** Resolves the symbolic links in the path of a directory. */
   realPath?(directory: string): Promise<string>;
-  /**
-   * Whether `path` still names, that is, leads to, the open `file`. It may reject with ENOENT instead of resolving to
-   * false.
-   */
+  /** Whether `path` still names the open `file`. If the path is gone, it may also reject with ENOENT. */
   names(path: string, file: DiskFile): Promise<boolean>;
   readonly inspector?: FileInspector;
 }
@@ -81,8 +81,8 @@ export interface FileInspector {
   /** Returns the name of a lock's file. */
   nameOf(lock: DiskLock): string;
   /**
-   * Whether an open file still has the length that this process has preallocated. It is true for a file that was not
-   * preallocated. Call it between writes.
+   * This process preallocates some files, so it knows how long they must be. Returns whether such an open file still
+   * has that length, and true for any other file. Call it between writes.
    */
   hasOwnLength(file: DiskFile): Promise<boolean>;
 }

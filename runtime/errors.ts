@@ -4,7 +4,11 @@ import { visible } from "./visible.js";
  * The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do.
  */
 export class KvraftError extends Error {
-  /** @internal The name of the class, which no bundler changes. A user's subclass does not need one. */
+  /**
+   * @internal An application's bundler may rename classes, and may include the package twice. So each error class of
+   * the package states its name in this field, which identifies the class in every copy. A user's subclass has none of
+   * its own.
+   */
   static kvraftName = "KvraftError";
   readonly code: string;
   /** Whether the failed write may have been applied, or may still be. If false, it certainly has no effect. */
@@ -24,10 +28,7 @@ export class KvraftError extends Error {
   }
 }
 
-/**
- * An application's bundler may rename classes, and may include the package twice. So each error class of the package
- * states its name in this static field, which identifies the class in every copy.
- */
+/** `KvraftError`, a subclass of it, or any other class. */
 interface ErrorClass {
   readonly name: string;
   readonly kvraftName?: string;
@@ -58,7 +59,11 @@ export interface PlainError {
   new (message: string, options?: { cause?: unknown }): KvraftError;
 }
 
-/** Returns a base class for errors that have a fixed code and no extra fields. */
+/**
+ * Returns a base class for errors that have a fixed code and no extra fields.
+ *
+ * @example class DecodeError extends errorOf("DECODE") {}
+ */
 export function errorOf(code: string): PlainError {
   return class extends KvraftError {
     constructor(message: string, options?: { cause?: unknown }) {
@@ -135,8 +140,9 @@ export function assert(condition: boolean, message: string | (() => string)): as
 }
 
 /**
- * Ignores an error of this package, such as a timeout or a lost connection, and rethrows any other. It makes no
- * exception for an InvariantError, so it does not suit an operation that may throw one.
+ * Ignores every KvraftError, such as a timeout or a lost connection, and rethrows any other error. A broken invariant
+ * is not lost that way, because the consensus engine and the apply loop stop their server and report the
+ * InvariantError before a caller sees it. Do not use this for other code that may throw one.
  */
 export function ignoreExpected(error: unknown): void {
   if (!(error instanceof KvraftError)) throw error;

@@ -49,6 +49,7 @@ export class SeededRandom implements Random {
     const high = Math.floor(seed / 2 ** 32) | 0;
     const mix = splitmix32(low ^ Math.imul(high, 0x85ebca6b) ^ Math.imul(path, 0xc2b2ae35));
     this.#a = mix();
+    // Different seeds and paths can fold into the same 32 bits. `high` and `path` keep their states apart.
     this.#b = mix() ^ high;
     this.#c = mix() ^ path;
 

@@ -24,8 +24,8 @@ export function isInUse(error: unknown): boolean {
 }
 
 /**
- * Whether Windows has refused to open a file because another program does not share it. The other codes of `isInUse`
- * then mean a missing permission, which is reported at once.
+ * Whether Windows has refused to open a file because another program does not share it. When a file is opened, EACCES
+ * and EPERM mean a missing permission, so they are not retried.
  */
 export function isSharingViolation(error: unknown): boolean {
   return isInUse(error) && codeOf(error) === "EBUSY";
@@ -102,6 +102,7 @@ export function createReadStream(
   options: { readonly end?: number; readonly highWaterMark?: number; readonly signal?: AbortSignal },
 ): Fs.ReadStream {
   const { open: openOnce, read, close } = fs();
+  // The stream calls this like `fs.open`. It always asks to read `path`, so only the callback matters.
   const openRetrying = (
     _path: string,
     _flags: string,

@@ -35,9 +35,9 @@ export interface FakeTime {
   /** A clock that ignores fake timers. */
   readonly realClock: Clock;
   /**
-   * Asks for a fake timer at the time that `timeOf` returns, which may change. A test that advances the fake time past
-   * it, such as past a call's deadline, then lets the store act at that time. Returns a function that removes the
-   * alarm.
+   * Makes the test runner stop at the time that `timeOf` returns, such as a call's deadline, even if the test advances
+   * the fake time beyond it. The store can then act at that time. The result of `timeOf` may change. Returns a function
+   * that removes the alarm.
    */
   addAlarm(timeOf: () => number): () => void;
   /** Calls `listener` after each skip, before the overdue timers fire. Returns a function that removes it. */
@@ -50,6 +50,9 @@ export interface FakeTime {
   /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */
   settled(): Promise<void> | undefined;
 }
+
+/** @internal A function to call between the steps of a load. It throws HeapTooSmallError before V8 runs out of heap. */
+type HeapCheck = () => void;
 
 /** A source of pseudo-random numbers. */
 export interface Random {
@@ -85,7 +88,10 @@ export interface CallTracer {
  */
 export interface WaitReporter {
   (): string[];
-  /** @internal How long its oldest call has waited. It is absent if waiting is normal, as on applyCh. */
+  /**
+   * @internal How long the oldest of those operations has waited. It is absent if waiting is normal for them, as for a
+   * service that waits for the next committed entry.
+   */
   [Internal.waitedMs]?: () => number;
   /**
    * @internal Only the reporter of a simulated network has this. It describes the last calls that the network could not
@@ -94,7 +100,10 @@ export interface WaitReporter {
   [Internal.refusals]?: () => string[];
 }
 
-/** All sources of nondeterminism that the protocol modules may use. A simulation injects its own. */
+/**
+ * All sources of nondeterminism that the protocol modules may use, and what else they may know of their process. A
+ * simulation injects its own.
+ */
 export interface Runtime {
   readonly clock: Clock;
   readonly random: Random;
@@ -136,18 +145,17 @@ export interface Runtime {
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */
   readonly heapBytes?: number;
   /**
-   * @internal Returns a check to call between the steps of loading a state. The check throws HeapTooSmallError before
-   * V8 runs out of heap. `progress` returns the fraction that has been loaded, and `followingBytes` the size of the log
-   * that is still to be replayed. See memory/heap-guard.ts.
+   * @internal Begins to guard the loading of a state (memory/heap-guard.ts). `progress` returns the fraction that has
+   * been loaded, and `followingBytes` the size of the log that is still to be replayed.
    */
-  readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => () => void;
+  readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => HeapCheck;
   /**
    * @internal Returns an error if the caller is simulated code, which must not reach a real store. Its run then fails.
    */
   readonly [Internal.refuseSimulated]?: () => Error | undefined;
   /** @internal Starts an incremental garbage collection. */
   readonly [Internal.collectGarbage]?: () => unknown;
-  /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */
+  /** Optional. The memory of the machine in bytes, or the container's limit if that is less. */
   readonly memoryBytes?: number;
   /**
    * Simulation only. Registers a function, such as a `WaitReporter`, that describes the operations that wait for
@@ -159,7 +167,10 @@ export interface Runtime {
    * simulation test these pauses with small entries, which would normally be applied without a pause.
    */
   readonly [Internal.applySlice]?: { readonly work: number; readonly pauseMs: number } | undefined;
-  /** Simulation only. Mixes a number into the run hash, so that two runs can be compared. */
+  /**
+   * Simulation only. Notes a number in the run's hash. That hash sums up the events of a simulation, so that two runs
+   * can be compared.
+   */
   note?(value: number): void;
 }
 

@@ -29,8 +29,8 @@ const ABSENT: Handle = { text: "" };
 export class KeyMap<V> {
   readonly #map = new Map<Handle, V>();
   /**
-   * The handles that a binary search can find, sorted by their keys. These are all boxes, and the plain strings that
-   * `#shrink` has added.
+   * The handles that a binary search can find, sorted by their keys. Every box is here. A plain string is here only if
+   * `#shrink` has added it.
    */
   #sorted: Handle[] = [];
   /** The largest size that `delete` has seen since the last `#shrink`. */
@@ -45,23 +45,23 @@ export class KeyMap<V> {
   }
 
   has(key: string): boolean {
-    return this.size > 0 && this.#map.has(this.#find(key));
+    return this.size > 0 && this.#map.has(this.#handleToLookUp(key));
   }
 
   get(key: string): V | undefined {
-    return this.size === 0 ? undefined : this.#map.get(this.#find(key));
+    return this.size === 0 ? undefined : this.#map.get(this.#handleToLookUp(key));
   }
 
   set(key: string, value: V): this {
     const at = this.#positionOf(key);
-    const found = this.#find(key, at);
+    const found = this.#handleToLookUp(key, at);
     this.#map.set(found === ABSENT ? this.#makeHandle(key, at) : found, value);
     return this;
   }
 
   delete(key: string): boolean {
     const at = this.#positionOf(key);
-    const found = this.#find(key, at);
+    const found = this.#handleToLookUp(key, at);
     if (!this.#map.delete(found)) return false;
     if (found === this.#sorted[at]) removeAt(this.#sorted, at);
 
@@ -88,8 +88,11 @@ export class KeyMap<V> {
     for (const [key, value] of this.#map) yield [textOf(key), value];
   }
 
-  /** Returns the key's handle if the Map may hold it, and otherwise `ABSENT`. */
-  #find(key: string, at = this.#positionOf(key)): Handle {
+  /**
+   * Returns the handle under which the Map holds the key, if it holds it at all. The result is `ABSENT` if the key is
+   * certainly missing, but any other result must still be looked up.
+   */
+  #handleToLookUp(key: string, at = this.#positionOf(key)): Handle {
     const handle = this.#sorted[at];
     if (handle !== undefined && textOf(handle) === key) return handle;
 

@@ -55,8 +55,9 @@ export function decode(bytes: Uint8Array, maxValues = Infinity): unknown {
 }
 
 /**
- * Like `decode`, but short byte strings share slabs, which saves time and memory for log entries. They must never reach
- * a user's code: it could read the whole slab, or detach it, as a web stream does.
+ * Like `decode`, but short byte strings are views of a shared buffer (see `BytePool`), which saves time and memory for
+ * log entries. Such a view must never reach a user's code, which could read the whole buffer, or detach it as a web
+ * stream does.
  */
 export function decodePooled(bytes: Uint8Array, maxValues = Infinity): unknown {
   isPooling = true;
@@ -66,6 +67,8 @@ export function decodePooled(bytes: Uint8Array, maxValues = Infinity): unknown {
 function readMessage(bytes: Uint8Array, maxValues: number): unknown {
   const { length } = bytes;
   if (length === 0) throw new DecodeError("there are no bytes to decode");
+
+  // A top-level undefined counts as no value, so `valuesDecoded` must return 0 after it.
   valuesAllowed = valuesLeft = 0;
   if (isUndefined(bytes)) return undefined;
 
@@ -208,6 +211,7 @@ function readEight(): DataView {
 function readBytes(length: number): Uint8Array {
   const start = take(length);
   const bytes = source.subarray(start, at);
+  // Both make a copy: `own` in the pool's shared buffer, and `copy` in a new one.
   return isPooling ? pool.own(bytes) : BytePool.copy(bytes);
 }
 
