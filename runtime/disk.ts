@@ -84,7 +84,7 @@ export interface FileInspector {
    * This process preallocates some files, so it knows how long they must be. Returns whether such an open file still
    * has that length, and true for any other file. Call it between writes.
    */
-  hasOwnLength(file: DiskFile): Promise<boolean>;
+  hasPreallocatedLength(file: DiskFile): Promise<boolean>;
 }
 
 export interface FileStamp {

@@ -1,26 +1,6 @@
-// What the other layers import from the runtime. README.md lists the parts by topic.
+// What the other layers import from the runtime, by topic. README.md describes the parts.
 
-export { SnapshotBlob, type BlobFile } from "./encoding/snapshot-blob.js";
-export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./encoding/bytes.js";
-export { DirectoryLockedError } from "./disk.js";
-// Counting work, so that a long computation can pause for the event loop.
-export {
-  charge,
-  chargeBytes,
-  mustPause,
-  runSlice,
-  runToEnd,
-  SLICE_WORK,
-  someInSteps,
-  workDone,
-  type Steps,
-} from "./scheduling/work.js";
-export { abortingOnReturn, interruptible } from "./iterators.js";
-export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./collections/key-map.js";
-export type { Disk, DiskFile, DiskLock, FileInspector, FileProbe, FileStamp } from "./disk.js";
-export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
-export { afterMicrotasks } from "./time/after-microtasks.js";
-export { followingRuntime } from "./time/following-clock.js";
+// The interfaces that a simulation replaces.
 export type {
   CallOptions,
   CallTracer,
@@ -32,6 +12,20 @@ export type {
   TracedCall,
   WaitReporter,
 } from "./types.js";
+export type { Disk, DiskFile, DiskLock, FileInspector, FileProbe, FileStamp } from "./disk.js";
+export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
+
+// The production runtime, and seeded random numbers.
+export { backgroundRuntime, formatTimeOfDay, monotonicMs, readOrEmpty, realRuntime } from "./real.js";
+export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
+
+// The state of the whole process.
+export { ProcessRef } from "./process-ref.js";
+export { processWide, protectFromJest } from "./process-wide.js";
+export { refuseIfSimulated, simulatorFence } from "./simulator-fence.js";
+export { emitWarning, heldWarnings, warnOutsideRun } from "./warnings.js";
+
+// Errors.
 export {
   AbortError,
   assert,
@@ -44,10 +38,17 @@ export {
   TimeoutError,
   type LastReply,
 } from "./errors.js";
-export { HeapTooSmallError } from "./memory/heap.js";
-export { guardHeap } from "./memory/heap-guard.js";
-// The `timeoutMs` and `signal` options of calls. `refusal` returns the error for a call that must not start, `within`
-// runs several calls under one deadline, and `alarmIn` makes a test's fake timers stop at a deadline.
+export { DirectoryLockedError } from "./disk.js";
+
+// Clocks and waiting.
+export { afterMicrotasks } from "./time/after-microtasks.js";
+export { Backoff } from "./time/backoff.js";
+export { realClockOf, sleepOn, timeOfDay, withClock } from "./time/clocks.js";
+export { MICROTASK } from "./time/microtask.js";
+export { pausesOf } from "./time/pauses.js";
+export { poll } from "./time/poll.js";
+
+// The `timeoutMs` and `signal` options of calls.
 export {
   alarmIn,
   closeWithin,
@@ -59,8 +60,37 @@ export {
   within,
   type Stall,
 } from "./time/deadlines.js";
-export { pausesOf } from "./time/pauses.js";
-// Explanations of wrong arguments. `endsArgument` checks an array of RPC endpoints, which MIT's labs call "ends".
+export { abortingOnReturn, interruptible } from "./iterators.js";
+
+// A test runner's fake timers, and a simulation's stand-ins for the global functions.
+export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./time/fake-timers.js";
+export { followingRuntime } from "./time/following-clock.js";
+
+// Counting work, so that a long computation can pause for the event loop.
+export {
+  charge,
+  chargeBytes,
+  mustPause,
+  runSlice,
+  runToEnd,
+  SLICE_WORK,
+  someInSteps,
+  workDone,
+  type Steps,
+} from "./scheduling/work.js";
+export { TimeSlicer, turnsOf, WorkBudget } from "./scheduling/time-slicer.js";
+
+// Fairness among users.
+export { FairSlicer, RoundRobinQueue } from "./scheduling/round-robin.js";
+export { fitsReserve, heaviestGroup, Shares } from "./scheduling/shares.js";
+
+// Bytes and MessagePack.
+export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./encoding/bytes.js";
+export { encode, encodeIntoSharedBuffer, EncodeError, isWellFormed } from "./encoding/codec.js";
+export { decode, DecodeError, decodePooled, valuesDecoded, valuesIn } from "./encoding/decode.js";
+export { SnapshotBlob, type BlobFile } from "./encoding/snapshot-blob.js";
+
+// Checks of a call's arguments and options.
 export {
   argument,
   endsArgument,
@@ -68,47 +98,16 @@ export {
   replicaArguments,
   runtimeArgument,
   withArguments,
+  type Argument,
 } from "./options/arguments.js";
-export type { Argument } from "./options/arguments.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options/options.js";
-export { bisect, lowerBound } from "./collections/bisect.js";
-export { getOrMake } from "./collections/maps.js";
-export { allowShadowing } from "./subclasses.js";
-export { RingMap } from "./collections/ring-map.js";
-export { poll } from "./time/poll.js";
-export { TimeSlicer, turnsOf, WorkBudget } from "./scheduling/time-slicer.js";
-export { FairSlicer, RoundRobinQueue } from "./scheduling/round-robin.js";
-export { fitsReserve, heaviestGroup, Shares } from "./scheduling/shares.js";
-export { Backoff } from "./time/backoff.js";
-export { forkRandom, hashString, randomBytes, SeededRandom, withClock } from "./random.js";
-export { Queue } from "./collections/queue.js";
-export { ChunkedArray } from "./collections/chunked-array.js";
-export { MICROTASK } from "./time/microtask.js";
-// The production runtime, process warnings and process-wide values.
-export {
-  backgroundRuntime,
-  emitWarning,
-  heldWarnings,
-  formatTimeOfDay,
-  monotonicMs,
-  processWide,
-  protectFromJest,
-  readOrEmpty,
-  realClockOf,
-  realRuntime,
-  refuseIfSimulated,
-  simulatorFence,
-  sleepOn,
-  timeOfDay,
-  warnOutsideRun,
-} from "./real.js";
-export { encode, encodeIntoSharedBuffer, EncodeError, isWellFormed } from "./encoding/codec.js";
-export { decode, DecodeError, decodePooled, valuesDecoded, valuesIn } from "./encoding/decode.js";
-// Validators of untrusted values, such as `number(0, 1)`. `hidden` keeps a secret out of a validator's errors, and
-// `nearest` finds the name for a "did you mean" hint.
+
+// Validators of untrusted values, such as `number(0, 1)`.
 export {
   allOf,
+  boolean,
   hidden,
+  integer,
   isCount,
   listOf,
   mustBe,
@@ -120,10 +119,9 @@ export {
   positive,
   readText,
   someOf,
-  integer,
-  boolean,
 } from "./options/checks.js";
 export type { Check, Checked, Checks } from "./options/checks.js";
+
 // Tables of settings, with their flags and environment variables.
 export {
   flagOf,
@@ -138,9 +136,26 @@ export {
   type SettingSource,
   type Resolved,
 } from "./options/settings.js";
+
+// The limit of the heap.
+export { HeapTooSmallError } from "./memory/heap.js";
+export { guardHeap } from "./memory/heap-guard.js";
+
+// Collections.
+export { bisect, lowerBound } from "./collections/bisect.js";
+export { ChunkedArray } from "./collections/chunked-array.js";
+export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./collections/key-map.js";
+export { getOrMake } from "./collections/maps.js";
+export { Queue } from "./collections/queue.js";
+export { RingMap } from "./collections/ring-map.js";
+
+// Keeping kvraft's internal members apart from an application's own.
+export * as Internal from "./internal-keys.js";
+export { allowShadowing } from "./subclasses.js";
+
+// Quoting text for a shell or a terminal.
 export { flagWords, shell, shellVariables, shellWord } from "./shell.js";
 export { visible, visibleJson, visibleLine } from "./visible.js";
-export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./time/fake-timers.js";
-export * as Internal from "./internal-keys.js";
-export { ProcessRef } from "./process-ref.js";
+
+// Functions of Node whose modules are loaded on first use.
 export { crc32, isIP } from "./lazy-builtins.js";

@@ -2,10 +2,13 @@
 // its draws do not change the numbers of another.
 
 import { InvalidArgumentError } from "./errors.js";
-import type { Clock, Random, Runtime } from "./types.js";
+import type { Random, Runtime } from "./types.js";
 
-/** 32-bit FNV-1a over the UTF-16 units of `text`, started from `seed`. The default seed is FNV's offset basis. */
-export function hashString(text: string, seed = 0x811c9dc5): number {
+/** The standard start value of an FNV hash. */
+const FNV_OFFSET_BASIS = 0x811c9dc5;
+
+/** 32-bit FNV-1a over the UTF-16 units of `text`, started from `seed`. */
+export function hashString(text: string, seed = FNV_OFFSET_BASIS): number {
   let hash = seed;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
   return hash >>> 0;
@@ -85,8 +88,9 @@ export class SeededRandom implements Random {
     this.#forks ??= new Map();
     const times = this.#forks.get(name) ?? 0;
     this.#forks.set(name, times + 1);
-    // The child's path is a hash that starts from this stream's path, combined with FNV's offset basis.
-    return new SeededRandom(this.#seed, hashString(`${name}#${times}`, this.#path ^ 0x811c9dc5));
+    // The root's path is 0, so its children's hashes begin at the standard start value.
+    const childPath = hashString(`${name}#${times}`, this.#path ^ FNV_OFFSET_BASIS);
+    return new SeededRandom(this.#seed, childPath);
   }
 }
 
@@ -100,11 +104,4 @@ export function randomBytes(runtime: Runtime, count: number): Uint8Array {
   if (runtime.randomBytes !== undefined) return runtime.randomBytes(count);
   const random = forkRandom(runtime.random, "bytes");
   return Uint8Array.from({ length: count }, () => random.int(0, 255));
-}
-
-/** Returns `runtime` on another clock. */
-export function withClock(runtime: Runtime, clock: Clock = runtime.clock): Runtime {
-  if (clock === runtime.clock) return runtime;
-  // A spread misses inherited members, so `random` and `randomBytes` are copied explicitly.
-  return { ...runtime, clock, random: runtime.random, randomBytes: (count) => randomBytes(runtime, count) };
 }

@@ -1,5 +1,4 @@
-// The production `Runtime` (types.ts): Node's clock, timers, entropy and memory limits. The file also has the helpers
-// for process warnings and for process-wide values.
+// The production `Runtime` (types.ts): Node's clock, timers, entropy and memory limits.
 //
 // The runtime keeps to real time even while the global functions are replaced, which happens in two ways:
 // - A test runner installs fake timers. `isFakeTimer` detects them, and Node's `scheduler` is used instead.
@@ -18,8 +17,12 @@ import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./time/fa
 import { requestCollection } from "./memory/gc-pacing.js";
 import { guardHeap, heapBytesOfProcess } from "./memory/heap-guard.js";
 import { SeededRandom } from "./random.js";
+import { simulatorFence } from "./simulator-fence.js";
+import { sleepOn } from "./time/clocks.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
-import { visible } from "./visible.js";
+import { emitWarning } from "./warnings.js";
+
+// ---- time and timers ------------------------------------------------------------------------------------------------
 
 /**
  * Returns the prototype of Node's `scheduler`. Test runners replace the methods of `scheduler` itself, but not those of
@@ -36,10 +39,10 @@ export function realImmediate(fn: () => void): void {
   }
 }
 
-/** A browser has only the global `performance`. */
+/** In a browser's bundle, the import from node:perf_hooks is undefined, and only the global `performance` exists. */
 const realPerformance = performance ?? globalThis.performance;
 
-/** A test's spy replaces the method on the object, so it comes from the prototype. Bun has it only on the object. */
+/** The prototype's `now` is safe from a test's spy on `performance.now`. Bun has the method only on the object. */
 const realNow = (Object.getPrototypeOf(realPerformance) as Partial<typeof performance>).now ?? realPerformance.now;
 
 /** Like `performance.now`. */
@@ -48,6 +51,11 @@ export const monotonicMs: () => number = realNow.bind(realPerformance);
 /** Like `Date.now`, also while a test runner's fake timers are on. */
 export function realTimeOfDay(): number {
   return isFakeDate(Date) ? Math.floor(performance.timeOrigin + monotonicMs()) : realFunction(Date.now)();
+}
+
+/** Formats milliseconds since 1970 as ISO 8601. It reads no clock, so deterministic code may call it. */
+export function formatTimeOfDay(timeMs: number): string {
+  return new Date(timeMs).toJSON();
 }
 
 /** The timers of Deno and of jsdom may be numbers. */
@@ -76,7 +84,8 @@ class RealTimer {
     }
 
     // `setTimeout` is fake, so wait with the scheduler. `clear` aborts the wait, which then rejects.
-    const { signal } = (this.#waitController = new AbortController());
+    this.#waitController = new AbortController();
+    const { signal } = this.#waitController;
     const options = { signal, ref };
     const elapsed = realScheduler().wait.call(scheduler, ms, options);
     elapsed.then(
@@ -88,7 +97,9 @@ class RealTimer {
   }
 
   clear(): void {
-    if (this.#timeout !== undefined) this.#clearTimeout.call(undefined, this.#timeout);
+    // A browser's `clearTimeout` throws if it is called as a method of another object.
+    const clear = this.#clearTimeout;
+    if (this.#timeout !== undefined) clear(this.#timeout);
     this.#waitController?.abort(null);
   }
 }
@@ -128,36 +139,23 @@ class RealClock implements Clock {
   }
 }
 
-/** Implements `sleep` with a clock's timers. The real and the virtual clock share it. */
-export function sleepOn(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
-  if (!signal) return new Promise((resolve) => clock.setTimeout(resolve, ms));
-  return new Promise((resolve, reject) => {
-    if (signal.aborted) return reject(signal.reason as Error);
-    const onAbort = (): void => {
-      clock.clearTimeout(timer);
-      reject(signal.reason as Error);
-    };
-    const timer = clock.setTimeout(() => {
-      signal.removeEventListener("abort", onAbort);
-      resolve();
-    }, ms);
-    signal.addEventListener("abort", onAbort, { once: true });
-  });
-}
-
 let turnEndCallbacks: (() => void)[] = [];
 
 /** Runs `fn` after all I/O callbacks of this event-loop turn. Callbacks that `fn` registers run in the same turn. */
 function atTurnEnd(fn: () => void): void {
-  const isFirst = turnEndCallbacks.push(fn) === 1;
-  if (isFirst) realImmediate(endTurn);
+  turnEndCallbacks.push(fn);
+  if (turnEndCallbacks.length === 1) realImmediate(endTurn);
 }
 
 function endTurn(): void {
   // Run the callbacks in order. Each is counted before it runs, so that a callback which throws does not run again.
   let started = 0;
   try {
-    while (started < turnEndCallbacks.length) (turnEndCallbacks[started++] as () => void)();
+    while (started < turnEndCallbacks.length) {
+      const callback = turnEndCallbacks[started] as () => void;
+      started++;
+      callback();
+    }
   } finally {
     // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still
     // run.
@@ -165,6 +163,8 @@ function endTurn(): void {
     if (turnEndCallbacks.length > 0) realImmediate(endTurn);
   }
 }
+
+// ---- entropy --------------------------------------------------------------------------------------------------------
 
 const ENTROPY_BUFFER_BYTES = 4096;
 let entropy: Uint8Array = new Uint8Array(0);
@@ -180,9 +180,12 @@ function secureRandomBytes(count: number): Uint8Array {
     entropyUsed = 0;
   }
 
-  // Copy the next `count` bytes, and mark them as used.
-  return entropy.slice(entropyUsed, (entropyUsed += count));
+  const start = entropyUsed;
+  entropyUsed += count;
+  return entropy.slice(start, entropyUsed);
 }
+
+// ---- suspends of the system -----------------------------------------------------------------------------------------
 
 /** A smaller step between two clocks is noise. Some systems report their uptime in whole seconds. */
 const MIN_SUSPEND_MS = 1500;
@@ -199,18 +202,28 @@ let totalSuspendedMs = 0;
  */
 function suspendedMs(): number {
   const wallOffsetMs = realTimeOfDay() - monotonicMs();
-  const isFirst = lastWallOffsetMs === undefined;
-  const hasStepped = Math.abs(wallOffsetMs - (lastWallOffsetMs ?? wallOffsetMs)) >= MIN_SUSPEND_MS;
+  const previousOffsetMs = lastWallOffsetMs;
   lastWallOffsetMs = wallOffsetMs;
-  if (!isFirst && !hasStepped) return totalSuspendedMs;
 
-  const uptimeOffsetMs = os.uptime() * 1000 - monotonicMs();
-  if (!isFirst && uptimeOffsetMs - lastUptimeOffsetMs >= MIN_SUSPEND_MS) {
-    totalSuspendedMs += uptimeOffsetMs - lastUptimeOffsetMs;
+  if (previousOffsetMs === undefined) {
+    lastUptimeOffsetMs = readUptimeOffsetMs();
+  } else if (Math.abs(wallOffsetMs - previousOffsetMs) >= MIN_SUSPEND_MS) {
+    const uptimeOffsetMs = readUptimeOffsetMs();
+    const gainedMs = uptimeOffsetMs - lastUptimeOffsetMs;
+    if (gainedMs >= MIN_SUSPEND_MS) totalSuspendedMs += gainedMs;
+    lastUptimeOffsetMs = uptimeOffsetMs;
   }
-  lastUptimeOffsetMs = uptimeOffsetMs;
   return totalSuspendedMs;
 }
+
+function readUptimeOffsetMs(): number {
+  return os.uptime() * 1000 - monotonicMs();
+}
+
+// ---- memory ---------------------------------------------------------------------------------------------------------
+
+/** The operating system, as Node.js names it. A browser counts as Linux. */
+export const PLATFORM: string = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
 
 /** The memory limit of the process's container, once it has been read. */
 let cgroupBytes: number | undefined;
@@ -231,48 +244,7 @@ export function readOrEmpty(path: string): string {
   }
 }
 
-/** Emits a process warning. A browser has no process, so there the warning goes to the console. */
-export function emitWarning(message: string): void {
-  if (typeof globalThis.process?.emitWarning === "function") {
-    process.emitWarning(visible(message), "KvraftWarning");
-  } else {
-    console.warn(visible(message));
-  }
-}
-
-// The simulator runs in the same process as real code. The next helpers keep the two apart. Their state is
-// `processWide`, so every copy of this module shares it.
-
-/**
- * The warnings that wait until simulated code has stopped running. The simulator sets `queue` for each batch of events,
- * and emits its messages afterwards. It is null while no simulated code runs.
- */
-export const heldWarnings = processWide<{ queue: string[] | null }>("heldWarnings", () => ({ queue: null }));
-
-/**
- * Emits a warning, but not while simulated code runs. Otherwise a listener that reads the clock could change the run.
- */
-export function warnOutsideRun(message: string): void {
-  if (heldWarnings.queue === null) {
-    emitWarning(message);
-  } else {
-    heldWarnings.queue.push(message);
-  }
-}
-
-/**
- * Keeps simulated code from using the real runtime. The simulator sets `refusal`, which returns an error if simulated
- * code is running.
- */
-export const simulatorFence = processWide<{ refusal?: () => Error | undefined }>("simulatorFence", () => ({}));
-
-/**
- * @throws KvraftError (NOT_DETERMINISTIC) if simulated code is about to start a node or a client on the real runtime.
- */
-export function refuseIfSimulated(runtime: Runtime): void {
-  const error = runtime[Internal.refuseSimulated]?.();
-  if (error !== undefined) throw error;
-}
+// ---- the runtime ----------------------------------------------------------------------------------------------------
 
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's
@@ -302,45 +274,4 @@ export function realRuntime(seed?: number): Runtime {
 /** Returns a real runtime whose timers do not keep the process alive. */
 export function backgroundRuntime(): Runtime {
   return { ...realRuntime(), clock: new RealClock(false) };
-}
-
-/** Formats milliseconds since 1970 as ISO 8601. It reads no clock, so deterministic code may call it. */
-export function formatTimeOfDay(timeMs: number): string {
-  return new Date(timeMs).toJSON();
-}
-
-/** The operating system, as Node.js names it. A browser counts as Linux. */
-export const PLATFORM: string = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
-
-/**
- * Returns the clock for detecting failures, which ignores fake timers. A test that advances its fake timers by an hour
- * moves an in-memory store's clock too (time/following-clock.ts). That must not look like an hour of a peer's silence.
- */
-export function realClockOf(clock: Clock): Clock {
-  return clock[Internal.fake]?.realClock ?? clock;
-}
-
-/** Returns a runtime's wall-clock time, in whole milliseconds since 1970. */
-export function timeOfDay(runtime: Runtime): number {
-  return Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
-}
-
-/**
- * Returns the process's one value of this name. It outlives hot reloading, which may evaluate this package's modules
- * again.
- */
-export function processWide<T extends object>(name: string, make: () => T): T {
-  const globals = globalThis as Record<symbol, T | undefined>;
-  return (globals[Symbol.for(`kvraft.${name}`)] ??= protectFromJest(make()));
-}
-
-/**
- * Marks an object that goes on `globalThis`, and returns it. After each test file, Jest 30 disables the properties of
- * unmarked ones. A simulation or a store that has outlived its test would then crash the whole process.
- */
-export function protectFromJest<T extends object>(value: T): T {
-  const mark = Symbol.for("$$jest-protect-from-deletion");
-  // The empty list stands for all properties.
-  if (!(mark in value)) Reflect.defineProperty(value, mark, { value: [], configurable: true, writable: true });
-  return value;
 }

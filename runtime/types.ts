@@ -30,10 +30,10 @@ export interface Clock {
  * still until the test advances the fake time, and then jumps ahead. That jump is called a skip.
  */
 export interface FakeTime {
-  /** Whether fake timers have been on at any time. */
-  readonly isInUse: boolean;
   /** A clock that ignores fake timers. */
   readonly realClock: Clock;
+  /** Whether the clock has ever followed fake timers, even if they are off now. */
+  hasEverFollowed(): boolean;
   /**
    * Makes the test runner stop at the time that `timeOf` returns, such as a call's deadline, even if the test advances
    * the fake time beyond it. The store can then act at that time. The result of `timeOf` may change. Returns a function
@@ -48,7 +48,7 @@ export interface FakeTime {
    */
   onCall(): void;
   /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */
-  settled(): Promise<void> | undefined;
+  pendingSettling(): Promise<void> | undefined;
 }
 
 /** @internal A function to call between the steps of a load. It throws HeapTooSmallError before V8 runs out of heap. */

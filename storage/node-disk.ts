@@ -156,7 +156,7 @@ class NodeFile implements DiskFile {
    * Whether the file still has the length that this process has given it. If not, another process has written to it. It
    * is true if that length is unknown, as before the first write or after preallocation has stopped.
    */
-  async hasOwnLength(): Promise<boolean> {
+  async hasPreallocatedLength(): Promise<boolean> {
     await this.#preallocating;
     return this.#hasStoppedPreallocating || this.#allocatedEnd < 0 || this.#allocatedEnd === (await this.size());
   }
@@ -263,7 +263,7 @@ class NodeDisk implements Disk {
     inspector: {
       stamp: stampOf,
       nameOf: (lock) => (lock as DirectoryLock).name,
-      hasOwnLength: (file) => (file as NodeFile).hasOwnLength(),
+      hasPreallocatedLength: (file) => (file as NodeFile).hasPreallocatedLength(),
     },
   };
 

@@ -61,12 +61,12 @@ class Gate {
 
   /** Returns a promise if a new call has to wait. While a job runs, every call is assumed to come from that job. */
   enter(): Promise<void> | undefined {
-    if (this.#runningJobs > 0) return this.#fake.settled();
+    if (this.#runningJobs > 0) return this.#fake.pendingSettling();
 
     // This tells the store that the fake timers which are on now belong to its own test, and not to another one.
     this.#fake.onCall();
 
-    const settled = this.#fake.settled();
+    const settled = this.#fake.pendingSettling();
     if (settled !== undefined && settled !== this.#lastWait) {
       this.#lastWait = settled;
       void settled.then(() => {

@@ -600,7 +600,7 @@ export class TermExpiry {
   // below know about that.
 
   get #hasFakeTimers(): boolean {
-    return this.#options.clock[Internal.fake]?.isInUse === true;
+    return this.#options.clock[Internal.fake]?.hasEverFollowed() === true;
   }
 
   /** Makes fake timers stop at the next deadline, and returns the function that undoes that. */

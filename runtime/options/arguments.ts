@@ -3,7 +3,7 @@
 // call with a wrong argument still runs: if it fails, its error names the argument, and otherwise a warning does.
 
 import { InvalidArgumentError } from "../errors.js";
-import { warnOutsideRun } from "../real.js";
+import { warnOutsideRun } from "../warnings.js";
 
 /** A value that a caller has passed, and the verdict on it. */
 export interface Argument {

@@ -1,5 +1,8 @@
-// Composable validators for settings and other untrusted values, with "did you mean" hints. For example, `integer(1)(0,
-// "limit")` throws "limit must be an integer, 1 or more, not 0". settings.ts builds tables of them.
+// Composable validators for settings and other untrusted values, with "did you mean" hints. settings.ts builds tables
+// of them. For example:
+//
+//   const check = integer(1);
+//   check(0, "limit"); // throws "limit must be an integer, 1 or more, not 0"
 
 import { InvalidArgumentError } from "../errors.js";
 
@@ -54,7 +57,7 @@ export function hidden<T>(check: Check<T>): Check<T> {
     try {
       return check(value, field);
     } catch (error) {
-      // An InvalidArgumentError shows the value only if it has `expected`, so the others can pass unchanged.
+      // `mustBe` sets `expected` whenever its message shows the value. Other errors can pass unchanged.
       if (!(error instanceof InvalidArgumentError) || error.expected === undefined) throw error;
       throw new InvalidArgumentError(`${error.field} must be ${error.expected}`, error.field);
     }
@@ -67,7 +70,8 @@ const boundsOf = (min: number, max: number): string =>
 
 /** Returns a check for an integer within inclusive bounds. `unit` appears in the error message. */
 export function integer(min = 0, max = Number.MAX_SAFE_INTEGER, unit = ""): Check<number> {
-  const expected = `an integer${unit && ` number of ${unit}`}${boundsOf(min, max)}`;
+  const kind = unit === "" ? "an integer" : `an integer number of ${unit}`;
+  const expected = kind + boundsOf(min, max);
   const check = (value: unknown, field: string): number => {
     if (Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max) return value as number;
     throw mustBe(field, expected, value);
@@ -100,8 +104,11 @@ export const boolean: Check<boolean> = Object.assign(
     throw mustBe(field, "true or false", value);
   },
   {
-    fromText: (text: string): unknown =>
-      /^(true|yes|on|1)$/i.test(text) ? true : /^(false|no|off|0)$/i.test(text) ? false : text,
+    fromText: (text: string): unknown => {
+      if (/^(true|yes|on|1)$/i.test(text)) return true;
+      if (/^(false|no|off|0)$/i.test(text)) return false;
+      return text;
+    },
   },
 );
 
@@ -181,9 +188,9 @@ const MIN_PREFIX_LENGTH = 3;
  * Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix or a typo, or else undefined.
  */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
-  const wanted = plain(typed);
+  const wanted = normalizeName(typed);
   const completions = known.filter(
-    (candidate) => wanted.length >= MIN_PREFIX_LENGTH && plain(candidate).startsWith(wanted),
+    (candidate) => wanted.length >= MIN_PREFIX_LENGTH && normalizeName(candidate).startsWith(wanted),
   );
   if (completions.length === 1) return completions[0];
 
@@ -192,7 +199,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const candidate of known) {
-    const distance = editDistance(wanted, plain(candidate));
+    const distance = editDistance(wanted, normalizeName(candidate));
     if (distance >= bestDistance) continue;
     best = candidate;
     bestDistance = distance;
@@ -201,24 +208,25 @@ export function nearest(typed: string, known: readonly string[]): string | undef
 }
 
 /** Normalizes a name for comparison: "ttlMs", "ttl-ms" and "TTL_MS" all become "ttlms". */
-export const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
+export const normalizeName = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
 /** Returns the Damerau-Levenshtein distance: the number of insertions, deletions, substitutions and adjacent swaps. */
 function editDistance(a: string, b: string): number {
-  // `next[j]` is the distance between the first `i` letters of `a` and the first `j` of `b`. `row` and `before` hold
-  // the same for `i - 1` and `i - 2`.
-  let before: number[] = [];
-  let row = Array.from({ length: b.length + 1 }, (_, j) => j);
+  // `row[j]` is the distance between the first `i` letters of `a` and the first `j` of `b`.
+  let twoRowsUp: number[] = [];
+  let rowAbove = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (let i = 1; i <= a.length; i++) {
-    const next = [i];
+    const row = [i];
     for (let j = 1; j <= b.length; j++) {
-      const change = (row[j - 1] as number) + (a[i - 1] === b[j - 1] ? 0 : 1);
+      const deletion = (rowAbove[j] as number) + 1;
+      const insertion = (row[j - 1] as number) + 1;
+      const substitution = (rowAbove[j - 1] as number) + (a[i - 1] === b[j - 1] ? 0 : 1);
       const isSwap = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1];
-      const swap = isSwap ? (before[j - 2] as number) + 1 : Infinity;
-      next.push(Math.min(change, swap, (row[j] as number) + 1, (next[j - 1] as number) + 1));
+      const swap = isSwap ? (twoRowsUp[j - 2] as number) + 1 : Infinity;
+      row.push(Math.min(deletion, insertion, substitution, swap));
     }
-    before = row;
-    row = next;
+    twoRowsUp = rowAbove;
+    rowAbove = row;
   }
-  return row[b.length] as number;
+  return rowAbove[b.length] as number;
 }

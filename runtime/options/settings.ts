@@ -41,17 +41,10 @@ export function setting<T, const D extends T | undefined>(
   help = "",
   deprecatedName?: string,
 ): Setting<T, D> {
-  const { fromText } = check;
-  // If the check parses text, the setting trims the text first.
-  const trimmingOverride = fromText && { fromText: (text: string): unknown => withoutBlanks(fromText(text.trim())) };
-  // A setting is a function with properties. It takes those of `check`, and then the trimming `fromText` replaces the
-  // original.
-  return Object.assign(lenient(check, argument), check, trimmingOverride, {
-    defaultValue,
-    argument,
-    help,
-    deprecatedName,
-  });
+  // A setting is a function with properties: those of `check`, and its own.
+  const validate = Object.assign(lenient(check, argument), check);
+  if (check.fromText !== undefined) Object.assign(validate, { fromText: trimming(check.fromText) });
+  return Object.assign(validate, { defaultValue, argument, help, deprecatedName });
 }
 
 /**
@@ -68,10 +61,14 @@ function lenient<T>(check: Check<T>, argument: string): (value: unknown, field: 
   };
 }
 
-/** Trims the strings of a parsed list, and drops those that were blank. */
-function withoutBlanks(parsed: unknown): unknown {
-  if (!Array.isArray(parsed)) return parsed;
-  return parsed.map((item: unknown) => (typeof item === "string" ? item.trim() : item)).filter((item) => item !== "");
+/** Wraps a parser so that it ignores spaces around the text and around the items of a list, and drops blank items. */
+function trimming(parse: (text: string) => unknown): (text: string) => unknown {
+  return (text) => {
+    const parsed = parse(text.trim());
+    if (!Array.isArray(parsed)) return parsed;
+    const items = parsed.map((item: unknown) => (typeof item === "string" ? item.trim() : item));
+    return items.filter((item) => item !== "");
+  };
 }
 
 /**
@@ -80,11 +77,13 @@ function withoutBlanks(parsed: unknown): unknown {
  * @throws InvalidArgumentError
  */
 export function resolveSettings<S extends Settings>(settings: S, given: object = {}, field = ""): Resolved<S> {
-  const checked = someOf(withDeprecatedNames(settings))(given, field);
-  const found = toCurrentNames(settings, checked, (name) => (field === "" ? name : `${field}.${name}`));
+  const checkAll = someOf(withDeprecatedNames(settings));
+  const pathOf = (name: string): string => (field === "" ? name : `${field}.${name}`);
+  const givenValues = toCurrentNames(settings, checkAll(given, field), pathOf);
+
   const resolved: Record<string, unknown> = {};
   for (const [name, { defaultValue, deprecatedName }] of Object.entries(settings)) {
-    resolved[name] = found[name] ?? defaultValue;
+    resolved[name] = givenValues[name] ?? defaultValue;
     if (deprecatedName !== undefined) resolved[deprecatedName] = resolved[name];
   }
   return resolved as Resolved<S>;
@@ -95,15 +94,20 @@ export function withDeprecatedNames(settings: Settings): Settings {
   const all = { ...settings };
   for (const [name, each] of Object.entries(settings)) {
     if (each.deprecatedName === undefined) continue;
-    const help = each.help && `deprecated name of ${flagOf(name)}`;
-    // A setting is a function, so copying it takes a new function. The copy has no default, and its own help.
-    all[each.deprecatedName] = Object.assign((value: unknown, field: string) => each(value, field), each, {
+    const help = each.help === "" ? "" : `deprecated name of ${flagOf(name)}`;
+    all[each.deprecatedName] = Object.assign(copyOf(each), {
       defaultValue: undefined,
       help,
       deprecatedName: undefined,
     });
   }
   return all;
+}
+
+/** A setting is a function with properties, so its copy is a new function that gets the same properties. */
+function copyOf(original: Setting<unknown>): Setting<unknown> {
+  const validate = (value: unknown, field: string): unknown => original(value, field);
+  return Object.assign(validate, original);
 }
 
 /**

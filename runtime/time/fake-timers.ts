@@ -2,18 +2,17 @@
 // simulation's stand-ins.
 //
 // vitest and Jest use @sinonjs/fake-timers, which marks each of its functions with its clock. node:test has its own,
-// whose timer functions are bound methods. Jest's legacy timers have no time that could be read, so they are only
-// avoided.
+// whose timer functions are bound methods. Jest's legacy timers have no time that could be read, so `isFakeTimer`
+// recognizes them, but `fakeTimers` does not.
 
 /** The longest delay that this package gives to one timer, real or fake. Node cannot wait longer in one timer. */
 export const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
-/** node:test starts its clock at 0 unless it is given a date. A time below this is taken for such a clock. */
 const TEN_YEARS_MS = 10 * 365 * 86_400_000;
 
 /** One installation of fake timers, from turning them on to turning them off. */
 export interface FakeTimers {
-  /** Tells this installation from the next. */
+  /** Tells this installation from the next. It is an object or function that each installation creates anew. */
   readonly identity: unknown;
   /** Returns the fake time. It goes back if a test sets an earlier date. */
   now(): number;
@@ -32,10 +31,14 @@ interface SinonClock {
 
 /** Whether a timer function may never call back, because a test runner has replaced it or it is missing. */
 export function isFakeTimer(timerFn: { readonly name: string } | undefined): boolean {
+  if (timerFn === undefined) return true;
   // These are the marks of Sinon, of Jest's legacy timers and of node:test.
-  return (
-    timerFn === undefined || "clock" in timerFn || "_isMockFunction" in timerFn || timerFn.name.startsWith("bound ")
-  );
+  return "clock" in timerFn || "_isMockFunction" in timerFn || isNodeTestTimer(timerFn);
+}
+
+/** The timer functions of node:test are bound methods, and `bind` puts this word before a function's name. */
+function isNodeTestTimer(timerFn: { readonly name: string }): boolean {
+  return timerFn.name.startsWith("bound ");
 }
 
 /**
@@ -57,36 +60,39 @@ export function isFakeDate(date: DateConstructor): boolean {
 }
 
 /** The last result of `detect`, with the global `Date` and `setTimeout` for which it holds. */
-let seen: { readonly date: unknown; readonly set: unknown; readonly timers: FakeTimers | null } | undefined;
+let cached: { readonly Date: unknown; readonly setTimeout: unknown; readonly timers: FakeTimers | null } | undefined;
 
 /** Returns the fake timers that are on now, or null. */
 export function fakeTimers(): FakeTimers | null {
-  if (seen?.date !== Date || seen.set !== setTimeout) seen = { date: Date, set: setTimeout, timers: detect() };
-  return seen.timers;
+  if (cached?.Date !== Date || cached.setTimeout !== setTimeout) cached = { Date, setTimeout, timers: detect() };
+  return cached.timers;
 }
 
 function detect(): FakeTimers | null {
-  const { Date: date, setTimeout: set, clearTimeout: clear } = globalThis;
-  const clock = (date as { clock?: SinonClock }).clock ?? (set as { clock?: SinonClock }).clock;
+  // The result keeps using these functions, even after the test runner has put the real ones back.
+  const { Date, setTimeout, clearTimeout } = globalThis;
+  const clock = (Date as { clock?: SinonClock }).clock ?? (setTimeout as { clock?: SinonClock }).clock;
   if (clock !== undefined) return fromSinonClock(clock);
 
-  const isNodeTest = set.name.startsWith("bound ");
+  const isNodeTest = isNodeTestTimer(setTimeout);
   // If only `Date` is fake, there is no fake timer to set, and this does nothing.
   const setTimer = (fn: () => void, ms: number): (() => void) => {
-    const timer = isNodeTest ? set(fn, ms) : undefined;
+    const timer = isNodeTest ? setTimeout(fn, ms) : undefined;
     return () => {
-      if (timer) clear(timer);
+      if (timer) clearTimeout(timer);
     };
   };
-  if (isFakeDate(date)) return fromNowFunction(date, () => date.now(), setTimer);
+  if (isFakeDate(Date)) return withoutClockObject({ identity: Date, now: () => Date.now(), setTimer });
+  if (!isNodeTest) return null;
 
   // If node:test fakes only the timers and not `Date`, its time shows in the due time of a new timer.
   const probeNow = (): number => {
-    const probe = set(() => {}, 1);
-    clear(probe);
+    const probe = setTimeout(() => {}, 1);
+    clearTimeout(probe);
     return (probe as unknown as { runAt: number }).runAt - 1;
   };
-  return isNodeTest && Number.isFinite(probeNow()) ? fromNowFunction(set, probeNow, setTimer) : null;
+  if (!Number.isFinite(probeNow())) return null;
+  return withoutClockObject({ identity: setTimeout, now: probeNow, setTimer });
 }
 
 function fromSinonClock(clock: SinonClock): FakeTimers {
@@ -95,9 +101,10 @@ function fromSinonClock(clock: SinonClock): FakeTimers {
     now: () => clock.now,
     advancedMs: (realTimeMs) => {
       const [seconds, nanoseconds] = clock.hrtime?.() ?? [0, 0];
-      // Sinon's `hrtime` counts how far the test has advanced its timers. A date that the test has set in the future
-      // shows only in `now`. The larger of the two counts.
-      return Math.max(seconds * 1000 + nanoseconds / 1e6, clock.now - realTimeMs);
+      // A test moves the time ahead in two ways: it advances the timers, which `hrtime` counts, or it sets a date.
+      const byTimersMs = seconds * 1000 + nanoseconds / 1e6;
+      const byDateMs = clock.now - realTimeMs;
+      return Math.max(byTimersMs, byDateMs);
     },
     setTimer: (fn, ms) => {
       const timer = clock.setTimeout(fn, ms);
@@ -107,8 +114,13 @@ function fromSinonClock(clock: SinonClock): FakeTimers {
 }
 
 /** Describes fake timers that expose no clock object, so that their time can only be read through `now`. */
-function fromNowFunction(identity: unknown, now: () => number, setTimer: FakeTimers["setTimer"]): FakeTimers {
-  const advancedMs = (realTimeMs: number): number => Math.max(0, now() < TEN_YEARS_MS ? now() : now() - realTimeMs);
+function withoutClockObject({ identity, now, setTimer }: Omit<FakeTimers, "advancedMs">): FakeTimers {
+  const advancedMs = (realTimeMs: number): number => {
+    // node:test starts its clock at 0 unless it is given a date. A later clock is assumed to have begun at the real
+    // time.
+    const startMs = now() < TEN_YEARS_MS ? 0 : realTimeMs;
+    return Math.max(0, now() - startMs);
+  };
   return { identity, now, advancedMs, setTimer };
 }
 

@@ -11,23 +11,25 @@
 // 1. It finishes the work in progress.
 // 2. It renews its leases.
 // 3. It fires each overdue timer once, and finishes the resulting work.
-// 4. It lets in the calls that the test has made since the skip, which have waited at a *gate*.
+// 4. It lets in the calls that the test has made since the skip, which have waited at a gate (call-gate.ts).
 // All of that happens within one macrotask, which is what a test runner grants between two fake timers.
 //
-// The *alarm* is the only fake timer that the clock sets. It is due at the next moment that the program can observe.
-// For example, if a call times out in 5 s and the test advances by an hour, the runner stops at the alarm after 5 s.
+// Once the store has settled, the clock sets its only fake timer, the *alarm* (alarm.ts). That is due at the next
+// moment that the program can observe, such as a call's deadline, so that the test runner stops there.
 
 import * as Internal from "../internal-keys.js";
 import { afterMicrotasks } from "./after-microtasks.js";
-import { fakeTimers, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
-import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "../real.js";
+import { Alarm } from "./alarm.js";
+import { CallGate } from "./call-gate.js";
+import { sleepOn } from "./clocks.js";
+import { fakeTimers, type FakeTimers } from "./fake-timers.js";
+import { realImmediate, realRuntime, realTimeOfDay } from "../real.js";
 import type { Clock, FakeTime, Runtime, TimerHandle } from "../types.js";
 
-/** A program that calls the store in a loop must not starve real timers and I/O for longer than this. */
+// Settling runs in microtasks, so it holds up real timers and I/O. Two limits bound that.
+/** Limits a series of settlings, as when a program calls the store in a loop. The next one then waits for a turn. */
 const MAX_BLOCKING_MS = 50;
-/**
- * Calls and I/O stop waiting for a store that has not settled after this time, as when a job has years to catch up on.
- */
+/** Limits a single settling, as when a job has years to catch up on. Calls and I/O then stop waiting for its end. */
 const MAX_SETTLING_MS = 3000;
 
 /** A timer of the store. `at` is its due time on this clock, and `real` the real timer that runs for its delay. */
@@ -42,13 +44,10 @@ class FollowingClock implements Clock, FakeTime {
   readonly realClock: Clock;
   readonly #atRealTurnEnd: (fn: () => void) => void;
   readonly #timers = new Set<Timer>();
-  /** Each function returns a time on this clock at which the test runner must stop, such as a call's deadline. */
-  readonly #alarms = new Set<() => number>();
-  readonly #skipListeners = new Set<() => void>();
-  /** The callbacks that were passed to `atTurnEnd`, and have not run yet. */
-  #turnEndCallbacks: (() => void)[] = [];
-  /** The number of callbacks that wait for the microtasks to finish. The store has not settled until they have run. */
-  #waitingCallbacks = 0;
+  readonly #alarm = new Alarm(() => this.#followFakeTime());
+  readonly #gate = new CallGate();
+
+  // The time.
   /** The fake timers whose time this clock shows, or null while it shows real time. */
   #followed: FakeTimers | null = null;
   #hasFollowed = false;
@@ -57,28 +56,20 @@ class FollowingClock implements Clock, FakeTime {
   #nowMs = 0;
   /** How far this clock is ahead of the real one, while no fake timers are on. */
   #aheadMs = 0;
-  /** Clears the alarm's fake timer. It is undefined if no alarm is set. */
-  #clearAlarm: (() => void) | undefined;
-  /**
-   * The identity of the fake timers under which the store was last called. The alarm is set only on those, because
-   * other fake timers may belong to another test.
-   */
-  #timersOfLastCall: unknown;
+
+  // The work that is left before the store has settled.
+  /** The number of callbacks that wait for the microtasks to finish. */
+  #waitingCallbacks = 0;
+  /** The callbacks that were passed to `atTurnEnd`, and have not run yet. */
+  #turnEndCallbacks: (() => void)[] = [];
+  readonly #skipListeners = new Set<() => void>();
+  /** Whether there was a skip of which the skip listeners have not been told yet. */
+  #hasUnreportedSkip = false;
+
+  // The progress of settling.
   #isSettling = false;
   /** The real time at which the store began to settle. */
   #settlingSince = 0;
-  /** Whether there was a skip of which the skip listeners have not been told yet. */
-  #hasUnreportedSkip = false;
-  /**
-   * The promise for which a new call must wait. A skip creates it, and it resolves once the store has settled. The next
-   * step of settling clears this field, because the calls from then on come from the settling itself, and must not
-   * wait.
-   */
-  #gate: Promise<void> | undefined;
-  /** The `resolve` function of each gate that is still closed. There are several if the time skips while settling. */
-  readonly #gateOpeners: (() => void)[] = [];
-  /** The real time at which the oldest closed gate was closed. */
-  #gatedSince = 0;
   /** The real time since which the event loop has not turned, if the store has worked since then. */
   #blockingSince: number | undefined;
 
@@ -87,14 +78,13 @@ class FollowingClock implements Clock, FakeTime {
     this.#atRealTurnEnd = (fn) => real.atTurnEnd?.(fn);
   }
 
-  /** Whether this clock has ever followed fake timers, even if they are off now. */
-  get isInUse(): boolean {
-    this.#readFakeTime();
+  hasEverFollowed(): boolean {
+    this.#followFakeTime();
     return this.#hasFollowed;
   }
 
   now(): number {
-    this.#readFakeTime();
+    this.#followFakeTime();
     return this.#followed === null ? this.realClock.now() + this.#aheadMs : this.#nowMs;
   }
 
@@ -105,6 +95,7 @@ class FollowingClock implements Clock, FakeTime {
       real: this.realClock.setTimeout(() => this.#onRealTimer(timer), ms),
     };
     this.#timers.add(timer);
+    // Under fake timers, only settling fires timers and moves the alarm, and the new timer may be due already.
     if (this.#followed !== null) this.#settle();
     return timer;
   }
@@ -118,8 +109,9 @@ class FollowingClock implements Clock, FakeTime {
   }
 
   atTurnEnd(fn: () => void): void {
-    const isFirst = this.#turnEndCallbacks.push(fn) === 1;
-    this.#readFakeTime();
+    const isFirst = this.#turnEndCallbacks.length === 0;
+    this.#turnEndCallbacks.push(fn);
+    this.#followFakeTime();
     if (this.#followed !== null) {
       this.#settle();
     } else if (isFirst) {
@@ -136,9 +128,11 @@ class FollowingClock implements Clock, FakeTime {
   }
 
   addAlarm(timeOf: () => number): () => void {
-    this.#alarms.add(timeOf);
+    const { stops } = this.#alarm;
+    stops.add(timeOf);
     return () => {
-      if (this.#alarms.delete(timeOf) && this.#alarms.size === 0) this.#disarm();
+      const wasAdded = stops.delete(timeOf);
+      if (wasAdded && stops.size === 0) this.#disarm();
     };
   }
 
@@ -150,20 +144,22 @@ class FollowingClock implements Clock, FakeTime {
 
   /** The client reports each of the test's calls here. The first under new fake timers allows an alarm on them. */
   onCall(): void {
-    this.#readFakeTime();
-    if (this.#followed === null || this.#timersOfLastCall === this.#followed.identity) return;
-    this.#timersOfLastCall = this.#followed.identity;
+    this.#followFakeTime();
+    if (this.#followed === null || this.#alarm.isAllowedOn(this.#followed)) return;
+    this.#alarm.allowOn(this.#followed);
     this.#settle();
   }
 
   /** Returns the promise for which a new call must wait, or undefined if the call may start at once. */
-  settled(): Promise<void> | undefined {
-    this.#readFakeTime();
-    return this.#gate;
+  pendingSettling(): Promise<void> | undefined {
+    this.#followFakeTime();
+    return this.#gate.waitOfNewCalls;
   }
 
-  /** Reads the fake time, and notices that fake timers have been turned on or off. */
-  #readFakeTime(): void {
+  /**
+   * Brings the clock up to date: it skips if the fake time has advanced, and switches if fake timers went on or off.
+   */
+  #followFakeTime(): void {
     const current = fakeTimers();
     const followed = this.#followed;
     if (followed === null && current === null) return;
@@ -172,31 +168,36 @@ class FollowingClock implements Clock, FakeTime {
       const fakeMs = followed.now();
       // node:test's reset turns the time back. Forget the alarm then, because clearing a timer from before the reset
       // would remove a different timer.
-      if (fakeMs < this.#fakeMs) this.#clearAlarm = undefined;
+      if (fakeMs < this.#fakeMs) this.#alarm.forget();
       const skippedMs = fakeMs - this.#fakeMs;
       this.#fakeMs = fakeMs;
       this.#skip(skippedMs);
     }
 
-    if (current?.identity !== followed?.identity) this.#follow(current);
+    if (current?.identity !== followed?.identity) this.#switchTo(current);
   }
 
   /** Switches to other fake timers, or back to real time if `next` is null. The clock's time never goes back. */
-  #follow(next: FakeTimers | null): void {
+  #switchTo(next: FakeTimers | null): void {
     // Whole milliseconds keep the sums exact, so that a key expires at its very TTL.
     if (this.#followed === null) this.#nowMs = Math.ceil(this.realClock.now() + this.#aheadMs);
     this.#followed = next;
     this.#hasFollowed = true;
-    this.#clearAlarm = undefined;
+    this.#alarm.forget();
     this.#settle();
 
-    if (next !== null) {
+    if (next === null) {
+      this.#resumeRealTime();
+    } else {
       this.#fakeMs = next.now();
-      // The test may have advanced the new timers before this clock noticed them, so catch up.
-      return this.#skip(Math.floor(next.advancedMs(realTimeOfDay())));
+      // The test may have advanced the new timers between turning them on and this moment.
+      const missedMs = Math.floor(next.advancedMs(realTimeOfDay()));
+      this.#skip(missedMs);
     }
+  }
 
-    // Back in real time, the clock keeps its lead, and each timer waits for the rest of its delay.
+  /** Back in real time, the clock keeps its lead, and each timer waits for the rest of its delay. */
+  #resumeRealTime(): void {
     this.#aheadMs = this.#nowMs - this.realClock.now();
     for (const timer of this.#timers) {
       this.realClock.clearTimeout(timer.real);
@@ -209,8 +210,7 @@ class FollowingClock implements Clock, FakeTime {
     if (ms <= 0) return;
     this.#nowMs += ms;
     this.#hasUnreportedSkip = true;
-    if (this.#gateOpeners.length === 0) this.#gatedSince = this.realClock.now();
-    this.#gate ??= new Promise((resolve) => this.#gateOpeners.push(resolve));
+    this.#gate.close(this.realClock.now());
     this.#settle();
   }
 
@@ -218,7 +218,7 @@ class FollowingClock implements Clock, FakeTime {
    * Called when a timer's delay has really passed. Under fake timers, it only marks the timer as overdue for `#settle`.
    */
   #onRealTimer(timer: Timer): void {
-    this.#readFakeTime();
+    this.#followFakeTime();
     if (this.#followed === null && !this.#isSettling) return this.#fire(timer);
     timer.at = -Infinity;
     this.#settle();
@@ -234,7 +234,11 @@ class FollowingClock implements Clock, FakeTime {
   readonly #endTurn = (): void => {
     let started = 0;
     try {
-      while (started < this.#turnEndCallbacks.length) (this.#turnEndCallbacks[started++] as () => void)();
+      while (started < this.#turnEndCallbacks.length) {
+        const callback = this.#turnEndCallbacks[started] as () => void;
+        started++;
+        callback();
+      }
     } finally {
       this.#turnEndCallbacks = this.#turnEndCallbacks.slice(started);
       if (this.#turnEndCallbacks.length > 0) this.#atRealTurnEnd(this.#endTurn);
@@ -246,7 +250,8 @@ class FollowingClock implements Clock, FakeTime {
     if (this.#isSettling) return;
     this.#isSettling = true;
     this.#settlingSince = this.realClock.now();
-    if (this.#trackBlockingMs() > MAX_BLOCKING_MS) {
+    const blockingMs = this.#trackBlockingMs();
+    if (blockingMs > MAX_BLOCKING_MS) {
       realImmediate(this.#step);
     } else {
       afterMicrotasks(this.realClock, this.#step);
@@ -258,16 +263,18 @@ class FollowingClock implements Clock, FakeTime {
    * measurement, and schedules an immediate that ends it.
    */
   #trackBlockingMs(): number {
-    if (this.#blockingSince === undefined) realImmediate(() => (this.#blockingSince = undefined));
-    this.#blockingSince ??= this.realClock.now();
+    if (this.#blockingSince === undefined) {
+      realImmediate(() => (this.#blockingSince = undefined));
+      this.#blockingSince = this.realClock.now();
+    }
     return this.realClock.now() - this.#blockingSince;
   }
 
   /** Runs one piece of the work of settling, and schedules the next. When none is left, it sets the alarm. */
   readonly #step = (): void => {
     const work = this.#nextWork();
-    // The calls that this work makes must not wait. Those that already wait are let in later, through `#gateOpeners`.
-    this.#gate = undefined;
+    // The calls that this work makes must not wait for its end.
+    this.#gate.passNewCalls();
     if (work === undefined) {
       this.#isSettling = false;
       return this.#arm();
@@ -276,8 +283,8 @@ class FollowingClock implements Clock, FakeTime {
     try {
       work();
     } finally {
-      // If calls have waited at a gate for too long, let them in although the store has not settled.
-      if (this.realClock.now() - this.#gatedSince > MAX_SETTLING_MS) this.#openGates();
+      // If calls have waited at the gate for too long, let them in although the store has not settled.
+      if (this.#gate.heldMs(this.realClock.now()) > MAX_SETTLING_MS) this.#gate.release();
 
       // If the settling as a whole has taken too long, give I/O a turn between the steps.
       if (this.realClock.now() - this.#settlingSince > MAX_SETTLING_MS) {
@@ -304,40 +311,19 @@ class FollowingClock implements Clock, FakeTime {
 
     const due = [...this.#timers].filter(({ at }) => at <= nowMs).sort((one, other) => one.at - other.at);
     if (due.length > 0) return () => due.forEach((timer) => this.#fire(timer));
-    return this.#gateOpeners.length > 0 ? () => this.#openGates() : undefined;
+    return this.#gate.isHolding ? () => this.#gate.release() : undefined;
   }
 
-  #openGates(): void {
-    for (const open of this.#gateOpeners.splice(0)) open();
-  }
-
-  /** Sets the alarm, a fake timer, to the earliest time in `#alarms` that is still ahead. */
+  /** Sets the alarm anew. */
   #arm(): void {
     this.#disarm();
-    // Fake timers under which the store has not been called may belong to another test.
-    if (this.#followed === null || this.#timersOfLastCall !== this.#followed.identity) return;
-
-    let waitMs = Infinity;
-    for (const timeOf of this.#alarms) {
-      const leftMs = timeOf() - this.#nowMs;
-      if (leftMs > 0) waitMs = Math.min(waitMs, leftMs);
-    }
-    if (waitMs === Infinity) return;
-
-    const ring = (): void => {
-      if (this.#clearAlarm === clear) this.#clearAlarm = undefined;
-      this.#readFakeTime();
-    };
-    const clear = this.#followed.setTimer(ring, Math.min(Math.ceil(waitMs), MAX_TIMEOUT_MS));
-    this.#clearAlarm = clear;
+    if (this.#followed !== null) this.#alarm.set(this.#followed, this.#nowMs);
   }
 
   #disarm(): void {
-    // If the fake timers have been reset or replaced, `#readFakeTime` forgets the alarm, which must then not be
-    // cleared.
-    this.#readFakeTime();
-    this.#clearAlarm?.();
-    this.#clearAlarm = undefined;
+    // If the fake timers have been reset or replaced, this forgets the alarm's timer, which must then not be cleared.
+    this.#followFakeTime();
+    this.#alarm.clear();
   }
 }
 

@@ -3,15 +3,18 @@
 //
 // The detector has no timer of its own. It watches those that its users set anyway, and takes an overdue timer for a
 // pause. A client that is connecting always has a timer: for its handshake, or for its next attempt.
+//
+// The detector wraps a base clock, and offers two clocks in its place: `clock` shows the same time, and `runningClock`
+// leaves out the pauses.
 
 import * as Internal from "../internal-keys.js";
-import { sleepOn } from "../real.js";
+import { sleepOn } from "./clocks.js";
 import type { Clock, TimerHandle } from "../types.js";
 
 /** A timer that is overdue by no more than this shows only a busy process. */
 const MAX_LATENESS_MS = 100;
 /**
- * After the process was last seen, it is assumed to have run for at least this long, or until its timer was due.
+ * After the process was last seen, it is assumed to have run for at least this long, unless a timer was due sooner.
  * Otherwise all the time of a process that is always late would count as paused, and its calls would never time out.
  */
 const MIN_PROGRESS_MS = 50;
@@ -27,12 +30,15 @@ const detectors = new WeakMap<Clock, PauseDetector>();
 /** Returns the detector that all users of `clock` share. */
 export function pausesOf(clock: Clock): PauseDetector {
   let detector = detectors.get(clock);
-  if (detector === undefined) detectors.set(clock, (detector = new PauseDetector(clock)));
+  if (detector === undefined) {
+    detector = new PauseDetector(clock);
+    detectors.set(clock, detector);
+  }
   return detector;
 }
 
 export class PauseDetector {
-  /** A clock with the same time and timers as the given one. The detector watches its timers. */
+  /** A clock with the same time and timers as the base clock. The detector watches its timers. */
   readonly clock: Clock;
   /** A clock that stands still during pauses. */
   readonly runningClock: Clock = {
@@ -44,7 +50,7 @@ export class PauseDetector {
     clearTimeout: (cancel) => (cancel as () => void)(),
     sleep: (ms, signal) => sleepOn(this.runningClock, ms, signal),
   };
-  readonly #base: Clock;
+  readonly #baseClock: Clock;
   readonly #timers = new Set<WatchedTimer>();
   readonly #pauses: { readonly fromMs: number; readonly toMs: number }[] = [];
   /** The length of all pauses so far. */
@@ -53,7 +59,7 @@ export class PauseDetector {
   #seenAtMs: number;
 
   constructor(base: Clock) {
-    this.#base = base;
+    this.#baseClock = base;
     this.#seenAtMs = base.now();
     const fake = base[Internal.fake];
     this.clock = {
@@ -76,13 +82,14 @@ export class PauseDetector {
 
   /** Calls `fn` once the process has run for `ms`. Returns the function that cancels the call. */
   afterRunning(ms: number, fn: () => void): () => void {
-    const beganAtMs = this.#base.now();
+    const beganAtMs = this.#baseClock.now();
     const onTimer = (): void => {
       const pausedMs = this.pausedSince(beganAtMs);
-      // The pauses postpone the deadline by their length. `pausedSince` has just set `#seenAtMs` to the present.
+      const deadlineMs = beganAtMs + pausedMs + ms;
+      // `pausedSince` has just read the clock into `#seenAtMs`.
+      const leftMs = Math.floor(deadlineMs - this.#seenAtMs);
       // Without a pause the wait is over: a real timer may fire a millisecond early, which is not worth a second timer.
-      const leftMs = pausedMs > 0 ? Math.floor(beganAtMs + pausedMs + ms - this.#seenAtMs) : 0;
-      if (leftMs > 0) {
+      if (pausedMs > 0 && leftMs > 0) {
         timer = this.#watch(onTimer, leftMs);
       } else {
         fn();
@@ -99,7 +106,7 @@ export class PauseDetector {
       this.#timers.delete(timer);
       fn();
     };
-    const timer = { dueMs: this.#seenAtMs + ms, handle: this.#base.setTimeout(fire, ms) };
+    const timer = { dueMs: this.#seenAtMs + ms, handle: this.#baseClock.setTimeout(fire, ms) };
     this.#timers.add(timer);
     return timer;
   }
@@ -107,22 +114,27 @@ export class PauseDetector {
   /** Records a pause if a timer is overdue. The timer need not have fired, because other code may run before it. */
   #observe(): void {
     const lastSeenMs = this.#seenAtMs;
-    const nowMs = (this.#seenAtMs = this.#base.now());
+    const nowMs = this.#baseClock.now();
+    this.#seenAtMs = nowMs;
     if (nowMs - lastSeenMs <= MAX_LATENESS_MS) return;
 
-    // Find the earliest due time. Lateness from before `lastSeenMs` has been handled already, so it does not count.
-    let dueMs = nowMs;
-    for (const timer of this.#timers) dueMs = Math.min(dueMs, Math.max(timer.dueMs, lastSeenMs));
+    let earliestDueMs = nowMs;
+    for (const timer of this.#timers) earliestDueMs = Math.min(earliestDueMs, timer.dueMs);
+    // Lateness from before `lastSeenMs` has been handled already, so it does not count.
+    const dueMs = Math.max(earliestDueMs, lastSeenMs);
     const lateMs = nowMs - dueMs;
     if (lateMs <= MAX_LATENESS_MS) return;
 
     //   lastSeenMs           fromMs            dueMs             nowMs
     //       |---- running ----|---- assumed ----|---- lateMs ----|
     //
-    // The process was certainly paused from `dueMs` on, but the pause began at an unknown time before. It is assumed to
-    // have begun at `dueMs - lateMs`, but not within the running time that `MIN_PROGRESS_MS` grants.
-    const fromMs = Math.max(Math.min(lastSeenMs + MIN_PROGRESS_MS, dueMs), dueMs - lateMs);
+    // The process was certainly paused from `dueMs` on, but the pause began at an unknown time before. The assumed part
+    // is at most as long as the certain one, so that a long timer which is a little late makes only a short pause.
+    const ranUntilMs = Math.min(lastSeenMs + MIN_PROGRESS_MS, dueMs);
+    const fromMs = Math.max(ranUntilMs, dueMs - lateMs);
+
     this.#pausedMs += nowMs - fromMs;
-    if (this.#pauses.push({ fromMs, toMs: nowMs }) > MAX_KEPT_PAUSES) this.#pauses.shift();
+    this.#pauses.push({ fromMs, toMs: nowMs });
+    if (this.#pauses.length > MAX_KEPT_PAUSES) this.#pauses.shift();
   }
 }

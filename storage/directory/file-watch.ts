@@ -275,7 +275,7 @@ export class FileWatch {
       if (samples === undefined || !isSegment(path) || dirname(joinPath(path)) !== directory) continue;
 
       // The segment must have its length and this node's recent writes, and no record may follow the last of them.
-      if (isSame) isSame = await inspector.hasOwnLength(file);
+      if (isSame) isSame = await inspector.hasPreallocatedLength(file);
       if (isSame) isSame = await samples.areIntact();
       if (isSame) isSame = await samples.areLast();
 

@@ -100,7 +100,7 @@ export class JobClock {
 
   /** Whether a test controls the time. The job then keeps to the calendar that it began with, and never doubts it. */
   get isFake(): boolean {
-    return this.#runtime.clock[Internal.fake]?.isInUse === true;
+    return this.#runtime.clock[Internal.fake]?.hasEverFollowed() === true;
   }
 
   /** Whether a poll or `establish` has settled the job's time. */

@@ -9,6 +9,8 @@ import { lineOf, walk, type Tree } from "./tree.js";
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
 const REAL_RUNTIME = [
   "runtime/real.ts",
+  "runtime/process-wide.ts",
+  "runtime/warnings.ts",
   "runtime/time/fake-timers.ts",
   "runtime/time/after-microtasks.ts",
   "runtime/time/following-clock.ts",
