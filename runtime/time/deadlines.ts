@@ -1,10 +1,15 @@
-// Implements the `timeoutMs` and `signal` options of asynchronous calls. `refusal` checks them before a call starts,
-// `watchDeadline` watches them, and `withDeadline` and `within` apply them to a promise and to a series of calls.
-// `what` is the call's name in the error, and a "limit" is its timeout or its signal.
+// Implements the `timeoutMs` and `signal` options of asynchronous calls. A call is *cancelled* when either fires.
+//
+//   refusal        checks the two options before a call starts
+//   watchDeadline  calls back when the call is cancelled; the next two are built on it
+//   withDeadline   stops waiting for a promise, whose work goes on
+//   within         aborts a series of calls through a signal, and waits for it to end
+//
+// In all of them, `what` is the call's name in the error.
 
 import * as Internal from "../internal-keys.js";
 import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "../errors.js";
-import type { CallOptions, Clock } from "../types.js";
+import type { CallOptions, Clock, TimerHandle } from "../types.js";
 
 /** The single abort listener of a signal, which runs all callbacks registered for it. */
 class Listener {
@@ -35,17 +40,29 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
 }
 
 /**
- * A factory for the error of a call that has timed out or was aborted. This file knows which limit has ended the call.
- * Only the caller knows whether the call may have been applied, and what the servers last replied, so it passes those.
+ * Builds the error of a cancelled call. The factory knows whether that is a timeout or an abort. Only its caller knows
+ * whether the call may have been applied, and why it has stalled. An AbortError leaves out the `stall`.
  */
-export type LimitError = (maybeApplied: boolean, lastReplies?: readonly LastReply[]) => TimeoutError | AbortError;
+export type ErrorFactory = (maybeApplied: boolean, stall?: Stall) => TimeoutError | AbortError;
 
-function timeoutErrorFactory(what: string, timeoutMs: number, explanation?: string): LimitError {
-  const message = `${what} did not finish within ${timeoutMs} ms${explanation === undefined ? "" : `. ${explanation}`}`;
-  return (maybeApplied, lastReplies) => new TimeoutError(message, maybeApplied, lastReplies);
+/** What is known of why a call has timed out: the servers' last replies, with or without an explanation. */
+export type Stall = readonly LastReply[] | ExplainedStall;
+
+interface ExplainedStall {
+  readonly lastReplies: readonly LastReply[];
+  /** Becomes part of the error's message. */
+  readonly explanation: string;
 }
 
-function abortErrorFactory(what: string, signal: AbortSignal): LimitError {
+function timeoutErrorFactory(what: string, timeoutMs: number): ErrorFactory {
+  const message = `${what} did not finish within ${timeoutMs} ms`;
+  return (maybeApplied, stall = []) => {
+    if (!("explanation" in stall)) return new TimeoutError(message, maybeApplied, stall);
+    return new TimeoutError(`${message}. ${stall.explanation}`, maybeApplied, stall.lastReplies);
+  };
+}
+
+function abortErrorFactory(what: string, signal: AbortSignal): ErrorFactory {
   return (maybeApplied) => new AbortError(`${what} was aborted`, maybeApplied, signal.reason);
 }
 
@@ -55,7 +72,8 @@ function abortErrorFactory(what: string, signal: AbortSignal): LimitError {
  */
 export async function rejectAtCaller(reason: unknown): Promise<never> {
   if (reason instanceof TimeoutError || reason instanceof AbortError) {
-    // The call's promise subscribes to this one in the next microtask. Only then can V8 follow the chain to the caller.
+    // V8 can follow the chain to the caller only once the call's promise has subscribed to this one. That takes a
+    // microtask, which is queued behind the first `await`, so a second is needed.
     await Promise.resolve();
     await Promise.resolve();
     Error.captureStackTrace?.(reason, rejectAtCaller);
@@ -84,9 +102,8 @@ export function refusal(what: string, options: CallOptions): Error | undefined {
 }
 
 /**
- * If the clock follows a test's fake timers (following-clock.ts), asks for a fake timer in `ms`, called an alarm. A
- * test that advances the fake time further then lets the store act at that moment. Returns a function that removes the
- * alarm, or undefined for any other clock.
+ * If the clock follows a test's fake timers, makes the test runner stop after `ms` (alarm.ts), so that the store can
+ * act at that moment. Returns a function that removes the alarm, or undefined for any other clock.
  */
 export function alarmIn(clock: Clock, ms: number): (() => void) | undefined {
   if (clock[Internal.fake] === undefined) return undefined;
@@ -102,30 +119,34 @@ export function watchDeadline(
   clock: Clock,
   what: string,
   options: CallOptions,
-  onCancel: (makeError: LimitError) => void,
+  onCancel: (makeError: ErrorFactory) => void,
 ): (() => void) | undefined {
   const { signal, timeoutMs } = options;
-  const limited = timeoutMs !== undefined && timeoutMs !== Infinity;
-  if (!signal && !limited) return undefined;
+  const hasTimeout = timeoutMs !== undefined && timeoutMs !== Infinity;
+  if (!signal && !hasTimeout) return undefined;
 
-  const timer = limited
-    ? clock.setTimeout(() => {
-        release();
-        onCancel(timeoutErrorFactory(what, timeoutMs));
-      }, timeoutMs)
-    : undefined;
-  const removeAlarm = limited ? alarmIn(clock, timeoutMs) : undefined;
+  let timer: TimerHandle | undefined;
+  let removeAlarm: (() => void) | undefined;
+  let removeListener: (() => void) | undefined;
   const release = (): void => {
     if (timer) clock.clearTimeout(timer);
     removeAlarm?.();
     removeListener?.();
   };
-  const removeListener =
-    signal &&
-    onAbort(signal, () => {
+
+  if (hasTimeout) {
+    timer = clock.setTimeout(() => {
+      release();
+      onCancel(timeoutErrorFactory(what, timeoutMs));
+    }, timeoutMs);
+    removeAlarm = alarmIn(clock, timeoutMs);
+  }
+  if (signal) {
+    removeListener = onAbort(signal, () => {
       release();
       onCancel(abortErrorFactory(what, signal));
     });
+  }
   return release;
 }
 
@@ -138,27 +159,27 @@ export function withDeadline<T>(
   what: string,
   options: CallOptions,
   promise: Promise<T>,
-  errorOf: (makeError: LimitError) => Error = (makeError) => makeError(/* maybeApplied */ true),
+  errorOf: (makeError: ErrorFactory) => Error = (makeError) => makeError(/* maybeApplied */ true),
 ): Promise<T> {
   const { signal } = options;
   return new Promise((resolve, reject) => {
-    const onCancel = (makeError: LimitError): void => resolve(rejectAtCaller(errorOf(makeError)));
-    if (signal?.aborted) onCancel(abortErrorFactory(what, signal));
-    const release = signal?.aborted ? undefined : watchDeadline(clock, what, options, onCancel);
+    // Resolving with a promise that rejects is a rejection too, but its stack names the caller.
+    const onCancel = (makeError: ErrorFactory): void => resolve(rejectAtCaller(errorOf(makeError)));
+
+    let release: (() => void) | undefined;
+    if (signal?.aborted) {
+      onCancel(abortErrorFactory(what, signal));
+    } else {
+      release = watchDeadline(clock, what, options, onCancel);
+    }
     void promise.then(resolve, reject).finally(release);
   });
 }
 
 /**
- * What is known of why an operation has timed out. It is either just the servers' last replies, or an object with those
- * replies and an `explanation`, which becomes part of the error's message.
- */
-export type Stall = readonly LastReply[] | { readonly lastReplies: readonly LastReply[]; readonly explanation: string };
-
-/**
  * Runs an operation of several calls under one deadline. `work` gets options whose signal is aborted when the operation
  * times out or is aborted. The call in flight at that time determines `maybeApplied`. Without a timeout or a signal,
- * `work` gets no signal, because Node is slow to create one. `describeStall` supplies the `lastReplies` of a timeout.
+ * `work` gets no signal, because Node is slow to create one. `describeStall` supplies the details of a timeout.
  */
 export function within<T>(
   clock: Clock,
@@ -182,25 +203,23 @@ async function withSignal<T>(
   describeStall?: (timeoutMs: number) => Stall,
 ): Promise<T> {
   const controller = new AbortController();
-  // This is set when the operation times out or is aborted. The error itself is built later, when `work` has rejected
-  // and so has shown whether it may have been applied.
-  let makeError: LimitError | undefined;
-  const release = watchDeadline(clock, what, options, (makeDefaultError) => {
+  // These are set when the operation is cancelled. The error itself is built later, when `work` has rejected and so has
+  // shown whether it may have been applied.
+  let makeError: ErrorFactory | undefined;
+  let stall: Stall | undefined;
+  const release = watchDeadline(clock, what, options, (factory) => {
     // The abort cancels the requests, so their state has to be read first.
-    const { timeoutMs = Infinity } = options;
-    const stall = describeStall?.(timeoutMs);
-    // Both factories add the last replies. An explanation changes the message too, so it needs a new timeout factory.
-    makeError =
-      stall !== undefined && "explanation" in stall
-        ? (maybeApplied) => timeoutErrorFactory(what, timeoutMs, stall.explanation)(maybeApplied, stall.lastReplies)
-        : (maybeApplied) => makeDefaultError(maybeApplied, stall);
+    stall = describeStall?.(options.timeoutMs ?? Infinity);
+    makeError = factory;
     controller.abort();
   });
 
   try {
     return await work({ signal: controller.signal });
   } catch (error) {
-    throw makeError === undefined ? error : makeError(error instanceof KvraftError && error.maybeApplied);
+    if (makeError === undefined) throw error;
+    const maybeApplied = error instanceof KvraftError && error.maybeApplied;
+    throw makeError(maybeApplied, stall);
   } finally {
     release?.();
   }
