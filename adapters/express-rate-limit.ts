@@ -7,10 +7,15 @@ import type { Clerk } from "../kvraft/internal.js";
 import { emitWarning, getOrMake } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
-import { hasCode, isOutage, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+import { hasCode, isOutage } from "./error-codes.js";
+import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 import { SharedReads } from "./shared-reads.js";
 
 export type { AdapterOptions };
+
+/** For the warning that two stores on one Clerk have the default prefix. */
+const EFFECT_OF_SHARED_PREFIX =
+  "all but the first add their window's length to it, and share counters if that is equal";
 
 /** A caller's requests in the current window, and the end of that window. */
 export interface Hits {
@@ -32,22 +37,15 @@ export class RateLimitStore {
   prefix: string;
   /** The keys under the given or default prefix, without a window's length. */
   readonly #baseKeys: PrefixedKeys;
-  /**
-   * The keys of the counters: `#baseKeys`, or the same with the window's length appended. The constructor may get a
-   * promise of a Clerk, and which prefix applies is known only once that has resolved. So calls read this field inside
-   * a callback of `#baseKeys.use`, which waits for the Clerk.
-   */
+  /** The keys of the counters: `#baseKeys`, or the same with the window's length appended. */
   #counterKeys: PrefixedKeys;
-  /** Whether another store has the default prefix, so that this one adds its window's length to it. */
-  #addsWindow = false;
-  #isInitialized = false;
+  /** Whether an earlier store on the same Clerk has the default prefix too. */
+  #isPrefixTaken = false;
+  /** Whether a limiter uses this store, and so has called `init`. */
+  #hasLimiter = false;
   #hasWarnedOfOutage = false;
   #windowMs = 60_000;
-  /**
-   * The reads of a window's end that are in flight, by caller. Concurrent requests share one. The Clerk makes later
-   * writes of a key wait for its reads, so a request whose increment finishes during a read began before that read.
-   * Hence the read's timeout cannot expire before the request's own.
-   */
+  /** The reads of a window's end that are in flight, by caller. Concurrent requests share one. */
   readonly #windowReads = new Map<string, Promise<number>>();
   /**
    * The reads of `get`, which are shared by stricter rules: a count must not come from a read that began before the
@@ -63,24 +61,23 @@ export class RateLimitStore {
     this.prefix = this.#counterKeys.prefix;
     if (options.prefix !== undefined) return;
 
-    // If another store on this Clerk already has the default prefix, `claimDefaultPrefix` runs the callback as soon as
-    // the Clerk is available. `consequence` completes its warning "two stores have the default prefix, so ...".
-    const consequence = "all but the first add their window's length to it, and share counters if that is equal";
-    claimDefaultPrefix("RateLimitStore", this.#baseKeys, consequence, () => {
-      this.#addsWindow = true;
+    const onTaken = (): void => {
+      this.#isPrefixTaken = true;
       this.#chooseKeys();
-    });
+    };
+    claimDefaultPrefix("RateLimitStore", this.#baseKeys, EFFECT_OF_SHARED_PREFIX, onTaken);
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = Math.ceil(windowMs);
-    this.#isInitialized = true;
+    this.#hasLimiter = true;
     this.#chooseKeys();
   }
 
+  /** Runs after `init`, and after the prefix has turned out to be taken, because either can happen first. */
   #chooseKeys(): void {
     // A store that no limiter initializes keeps the default keys, so a program can use one to read or reset a counter.
-    if (this.#addsWindow && this.#isInitialized) this.#counterKeys = this.#baseKeys.within(String(this.#windowMs));
+    if (this.#isPrefixTaken && this.#hasLimiter) this.#counterKeys = this.#baseKeys.within(String(this.#windowMs));
     this.prefix = this.#counterKeys.prefix;
   }
 
@@ -106,13 +103,16 @@ export class RateLimitStore {
   async decrement(caller: string | number): Promise<void> {
     try {
       await this.#withCounterKeys(async (keys) => {
+        const count = await this.#add(keys, caller, -1);
         // If the request's window has ended, the decrement has created a new counter at -1. Set that counter back to 0.
-        if ((await this.#add(keys, caller, -1)) < 0) await this.#add(keys, caller, 1);
+        if (count < 0) await this.#add(keys, caller, 1);
       });
       this.#hasWarnedOfOutage = false;
     } catch (error) {
-      const isDown = isOutage(error) || hasCode(error, "CLOSED", "STOPPED", "REFUSED");
-      if (!this.#isInitialized || !isDown) throw error;
+      const isClosedOrRefused = hasCode(error, "CLOSED", "STOPPED", "REFUSED");
+      const onlyWarns = this.#hasLimiter && (isOutage(error) || isClosedOrRefused);
+      if (!onlyWarns) throw error;
+
       if (!this.#hasWarnedOfOutage) {
         emitWarning(
           `a refund of the rate limit on ${this.prefix} has failed, so its request may still count: ${String(error)}`,
@@ -123,7 +123,7 @@ export class RateLimitStore {
   }
 
   async resetKey(caller: string | number): Promise<void> {
-    await this.#baseKeys.use(() => {
+    await this.#onceKeysAreChosen(() => {
       // Send the waiting reads of this counter first, so that the delete does not overtake them.
       this.#counterReads.beforeReplace(String(caller));
       return this.#counterKeys.delete(String(caller));
@@ -131,15 +131,20 @@ export class RateLimitStore {
   }
 
   async resetAll(): Promise<void> {
-    await this.#baseKeys.use(() => this.#counterKeys.clear());
+    await this.#onceKeysAreChosen(() => this.#counterKeys.clear());
   }
 
   /**
-   * Waits for the Clerk, so that `#counterKeys` is final, and then runs `work`. The `keys` that `work` gets are the
-   * counters' keys, in a form that stays usable while the Clerk closes (see `PrefixedKeys.keepOpen`).
+   * Runs `work` once `#counterKeys` may be read. If the constructor got a promise of a Clerk, that means waiting for
+   * the Clerk, because only then is it known whether the prefix is taken.
    */
+  #onceKeysAreChosen<T>(work: () => Promise<T>): Promise<T> {
+    return this.#baseKeys.use(work);
+  }
+
+  /** Runs `work` with the counters' keys, and makes the Clerk's `close` wait for it. */
   #withCounterKeys<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
-    return this.#baseKeys.use(() => this.#counterKeys.keepOpen(work));
+    return this.#onceKeysAreChosen(() => this.#counterKeys.keepOpen(work));
   }
 
   /**
@@ -152,6 +157,10 @@ export class RateLimitStore {
     return keys.use((clerk) => clerk.increment(keys.keyOf(String(caller)), by, options));
   }
 
+  /**
+   * Joins the read that is in flight for the caller, or starts one. Joining cannot make a request time out early,
+   * because that read is younger than the request: the Clerk would have held a later increment until the read's end.
+   */
   #remainingMs(keys: PrefixedKeys, caller: string): Promise<number> {
     return getOrMake(this.#windowReads, caller, () =>
       this.#readWindow(keys, caller).finally(() => this.#windowReads.delete(caller)),

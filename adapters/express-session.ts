@@ -64,8 +64,9 @@ export function sessionStore<Store extends object>(
   clerk: Clerk | PromiseLike<Clerk>,
   options: SessionStoreOptions = {},
 ): Store & OptionalMethods {
-  // A JavaScript caller may pass anything here, so the casts allow for a missing module or class.
-  const Base = (expressSession as Partial<typeof expressSession> | undefined)?.Store as (new () => Store) | undefined;
+  // A JavaScript caller may pass anything here.
+  const given = expressSession as { readonly Store?: new () => Store } | undefined;
+  const Base = given?.Store;
   if (typeof Base !== "function") {
     throw new InvalidArgumentError(
       "sessionStore needs the module express-session first; write sessionStore(session, clerk)",
@@ -81,8 +82,9 @@ export function sessionStore<Store extends object>(
   integer(0, MAX_TTL_MS, "milliseconds")(minRenewalMs, "minRenewalMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
 
-  // Concurrent requests for one session can share a read. For that, `reads` must be told before each write:
-  // - `beforeReplace` announces a put or delete. The reads that wait are sent first, so the write cannot overtake them.
+  // While a session is being read and written, `reads` holds further reads of it back, and then sends one for them all.
+  // So it must be told before each write:
+  // - `beforeReplace` announces a put or delete. The held reads are sent first, so the write cannot overtake them.
   // - `beforeUpdate` announces a renewal of the TTL, which may overtake them.
   //
   // Below, `openKeys` are the same keys as `keys`, but stay usable while the Clerk closes (`PrefixedKeys.keepOpen`).
@@ -113,7 +115,7 @@ export function sessionStore<Store extends object>(
 
   const renew = async (openKeys: PrefixedKeys, id: string, leftMs: number): Promise<void> => {
     reads.beforeUpdate(id);
-    await openKeys.use((kv) => kv.touch(keys.keyOf(id), leftMs, keys.limits));
+    await openKeys.use((openClerk) => openClerk.touch(openKeys.keyOf(id), leftMs, openKeys.limits));
   };
 
   /**
@@ -127,22 +129,22 @@ export function sessionStore<Store extends object>(
     // First renew the TTL. If every request renews, the renewal runs in parallel with the read of the session.
     // Otherwise the read decides whether a renewal is due.
     const alwaysRenews = minRenewalMs === 0;
-    const [entry] = await Promise.all([
-      reads.entryUnlessReplaced(openKeys, id),
-      alwaysRenews && renew(openKeys, id, leftMs),
-    ]);
+    const reading = reads.entryUnlessReplaced(openKeys, id);
+    const renewing = alwaysRenews ? renew(openKeys, id, leftMs) : undefined;
+    const [entry] = await Promise.all([reading, renewing]);
+    // Stop if the session is gone, or if a later call of this store has already replaced it.
     if (entry === null) return;
     if (!alwaysRenews && needsRenewal(entry, leftMs, minRenewalMs)) await renew(openKeys, id, leftMs);
 
     // Then store the cookie if its settings have changed, unless the stored session has changed since the read.
     if (!session.cookie) return;
     const stored = sessionOf(entry);
-    if (isDeepStrictEqual(settingsOf(stored), settingsOf(session))) return;
+    if (isDeepStrictEqual(cookieSettingsOf(stored), cookieSettingsOf(session))) return;
     const putCookie = async (tx: Transaction): Promise<void> => {
       if ((await tx.get(entry.key)) !== entry.value) return;
       tx.put(entry.key, JSON.stringify({ ...stored, cookie: session.cookie }), { ttlMs: leftMs });
     };
-    await openKeys.use((kv) => kv.transaction(putCookie, keys.limits));
+    await openKeys.use((openClerk) => openClerk.transaction(putCookie, openKeys.limits));
   };
 
   return Object.assign(new Base(), {
@@ -179,7 +181,8 @@ async function allSessions(keys: PrefixedKeys, withTtl = true): Promise<Record<s
   try {
     for await (const [id, entry] of keys.scan({ withTtl })) found.push([id, sessionOf(entry)]);
   } catch (error) {
-    // A cluster that cannot list TTLs has no `touch` either, so its stored dates are current.
+    // A cluster of an older release cannot list TTLs. It cannot renew one without a write either, so the expiry in each
+    // stored cookie is current.
     if (withTtl && error instanceof KvraftError && error.code === "VERSION_TOO_LOW") return allSessions(keys, false);
     throw error;
   }
@@ -199,21 +202,30 @@ function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
   const lagMs = expires.getTime() - new Date(session.cookie.expires).getTime();
   // A TTL is capped at `MAX_TTL_MS`. A cookie that lasts longer keeps its own expiry.
   const cookieOutlastsKey = ttlMs === MAX_TTL_MS && lagMs < 0;
-  if (cookieOutlastsKey || Math.abs(lagMs) <= Math.min(MAX_LAG_MS, remainingMs * MAX_LAG_FRACTION)) return session;
+  const isCookieCurrent = Math.abs(lagMs) <= toleratedLagMs(remainingMs);
+  if (cookieOutlastsKey || isCookieCurrent) return session;
   return { ...session, cookie: { ...session.cookie, expires: expires.toISOString() } };
+}
+
+function toleratedLagMs(leftMs: number): number {
+  return Math.min(MAX_LAG_MS, leftMs * MAX_LAG_FRACTION);
 }
 
 /** Returns whether a TTL of `leftMs` would extend a session by enough, or would shorten it. */
 function needsRenewal({ remainingMs = Infinity }: Entry, leftMs: number, minRenewalMs: number): boolean {
   const gainMs = leftMs - remainingMs;
-  // A small loss is only the lag of a call (see `MAX_LAG_MS`), and does not count as shortening.
-  const shortens = -gainMs > Math.min(MAX_LAG_MS, leftMs * MAX_LAG_FRACTION);
+  // A small loss is only the lag of a call, and does not count as shortening.
+  const shortens = -gainMs > toleratedLagMs(leftMs);
   return shortens || gainMs >= Math.min(minRenewalMs, leftMs / 2);
 }
 
-/** Returns a cookie as it is stored, without the date that each request changes. */
-function settingsOf({ cookie }: Partial<StoredSession>): object {
-  return { ...(JSON.parse(JSON.stringify(cookie ?? {})) as object), expires: Boolean(cookie?.expires) };
+/**
+ * Returns the parts of a cookie to compare. Each request changes the expiry, so it only counts whether there is one.
+ */
+function cookieSettingsOf({ cookie }: Partial<StoredSession>): object {
+  // A live cookie is an instance of a class, and a stored one is its JSON.
+  const asStored = JSON.parse(JSON.stringify(cookie ?? {})) as object;
+  return { ...asStored, expires: Boolean(cookie?.expires) };
 }
 
 function ttlOf({ cookie }: Partial<StoredSession>, defaultTtlMs: number): number {

@@ -4,7 +4,8 @@
 
 import type { Clerk } from "../kvraft/internal.js";
 import { emitWarning, KeyMap } from "../runtime/index.js";
-import { hasCode, isOutage, type PrefixedKeys } from "./prefixed-keys.js";
+import { hasCode, isOutage } from "./error-codes.js";
+import type { PrefixedKeys } from "./prefixed-keys.js";
 
 /** Receives each change of an item. */
 export type ItemListener = (event: "update" | "remove", key: string) => unknown;

@@ -7,10 +7,6 @@
 //
 // A sharded store places a key by its folder: the text before its first "/", or else the whole key. So all keys under
 // "rate/" are in one shard, while those under "rate:" spread over the shards.
-//
-// A Clerk's facade (`ClerkFacade`) is the internal object behind its public methods, and offers some shortcuts.
-// `unwrappedFacadeOf(clerk, ...methods)` returns it, unless the program has wrapped the Clerk or replaced one of the
-// named methods. In that case the adapter uses only the public methods.
 
 import {
   JOBS,
@@ -28,12 +24,12 @@ import {
   checkOptions,
   InvalidArgumentError,
   isBytes,
-  KvraftError,
   mustBe,
   visibleJson,
   type CallOptions,
 } from "../runtime/index.js";
 import type { ClerkSource } from "./clerk-source.js";
+import { hasCode } from "./error-codes.js";
 
 /** The options that all adapters take. */
 export interface AdapterOptions {
@@ -54,6 +50,9 @@ export const ADAPTER_OPTIONS = ["prefix", "timeoutMs"];
  */
 export const wallClock = { now: (): number => Date.now() };
 
+/** Returns a stored value as a string, for the libraries that expect one. */
+export const textOf = (value: Value): string => (typeof value === "string" ? value : Buffer.from(value).toString());
+
 const CONCURRENT_DELETES = 512;
 const ESCAPES: Readonly<Record<string, string>> = { "%": "%25", "/": "%2F", ":": "%3A" };
 
@@ -61,22 +60,26 @@ interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal" | "withTtl
   readonly start?: string;
 }
 
+/**
+ * The keys under one prefix. Some methods take a shortcut through the Clerk's *facade*, the internal object behind its
+ * public methods. `unwrappedFacadeOf` returns none if the program has wrapped the Clerk, or has replaced the method
+ * that the shortcut would bypass.
+ */
 export class PrefixedKeys {
   readonly source: ClerkSource;
   readonly prefix: string;
   readonly limits: CallOptions;
   /**
-   * The Clerk's facade, if a call may share another call's read of the same key (shared-reads.ts). It is set only
-   * in the instance that `keepOpen` gives to its `work`, and only if the program has not replaced the Clerk's `entry`.
+   * If this is set, a call may share another call's read of the same key (shared-reads.ts). Only `keepOpen` sets it.
    */
-  readonly sharing: ClerkFacade | undefined;
+  readonly facadeForSharedReads: ClerkFacade | undefined;
   readonly #separator: string;
 
-  constructor(source: ClerkSource, prefix: string, limits: CallOptions, sharing?: ClerkFacade) {
+  constructor(source: ClerkSource, prefix: string, limits: CallOptions, facadeForSharedReads?: ClerkFacade) {
     this.source = source;
     this.prefix = prefix;
     this.limits = limits;
-    this.sharing = sharing;
+    this.facadeForSharedReads = facadeForSharedReads;
     this.#separator = prefix.slice(-1);
   }
 
@@ -97,16 +100,19 @@ export class PrefixedKeys {
   keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
     return this.use((clerk) => {
       const facade = unwrappedFacadeOf(clerk);
+      // A wrapped Clerk cannot be kept open, and for a closing one it is too late. `work` then makes ordinary calls,
+      // which a closing Clerk refuses with its usual error.
       if (facade === undefined || facade.isClosing) return work(this);
-
-      return facade.keepOpen((openClerk) => {
-        // `openClerk` is a view of the Clerk that still accepts calls during `close`. The copy sends all its calls
-        // there.
-        const source: ClerkSource = { clerk: openClerk, use: (step) => step(openClerk) };
-        // The last argument is `sharing`, which is undefined if the program has replaced the method `entry`.
-        return work(new PrefixedKeys(source, this.prefix, this.limits, unwrappedFacadeOf(clerk, "entry")));
-      });
+      return facade.keepOpen((openClerk) => work(this.#copyOn(openClerk, clerk)));
     });
+  }
+
+  /** Returns a copy that sends its calls to `openClerk`, a view of `clerk` that still accepts calls during `close`. */
+  #copyOn(openClerk: Clerk, clerk: Clerk): PrefixedKeys {
+    const source: ClerkSource = { clerk: openClerk, use: (step) => step(openClerk) };
+    // A call that shares a read makes no call of `entry` itself.
+    const facadeForSharedReads = unwrappedFacadeOf(clerk, "entry");
+    return new PrefixedKeys(source, this.prefix, this.limits, facadeForSharedReads);
   }
 
   keyOf(name: string): string {
@@ -126,8 +132,8 @@ export class PrefixedKeys {
   }
 
   /**
-   * Reads only the value. `entry` waits for the Clerk's writes of the key that are in flight, whereas this read can be
-   * answered from their results. A Clerk that the program has wrapped or implemented itself gets a call of `entry`.
+   * Reads only the value, which can be quicker than `entry`: if this Clerk is writing the key, the outcome of that
+   * write may show the value without another request.
    */
   async value(name: string): Promise<Value | null> {
     const entry = await this.use((clerk) => {
@@ -159,15 +165,13 @@ export class PrefixedKeys {
    * scan continues at a later one.
    */
   async *scan(options: ScanOptions = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
-    const { start = "", ...rest } = options;
-    const limits = { ...this.limits, ...(rest.signal && { signal: rest.signal }) };
-    // If the Clerk is still a promise, `use` serves only to wait for it.
-    const clerk = this.source.clerk ?? (await this.source.use(async (arrived) => arrived, limits));
+    const { start = "", ...listOptions } = options;
+    const clerk = this.source.clerk ?? (await this.#waitForClerk(options.signal));
 
     let position: { after?: string } = {};
     for (;;) {
       try {
-        for await (const entry of clerk.scan(this.keyOf(start), { ...this.limits, ...position, ...rest })) {
+        for await (const entry of clerk.scan(this.keyOf(start), { ...this.limits, ...position, ...listOptions })) {
           position = { after: entry.key };
           const name = this.nameOf(entry.key);
           if (name !== null) yield [name, entry];
@@ -177,6 +181,11 @@ export class PrefixedKeys {
         if (!hasCode(error, "COMPACTED")) throw error;
       }
     }
+  }
+
+  #waitForClerk(signal: AbortSignal | undefined): Promise<Clerk> {
+    const limits = signal ? { ...this.limits, signal } : this.limits;
+    return this.source.use(async (clerk) => clerk, limits);
   }
 
   /**
@@ -191,21 +200,12 @@ export class PrefixedKeys {
     const names: string[] = [];
     const flush = (): Promise<unknown> => Promise.all(names.splice(0).map((name) => this.delete(name)));
     for await (const [name] of this.scan({ start, keysOnly: true })) {
-      if (names.push(name) === CONCURRENT_DELETES) await flush();
+      names.push(name);
+      if (names.length === CONCURRENT_DELETES) await flush();
     }
     await flush();
   }
 }
-
-export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
-  return error instanceof KvraftError && codes.includes(error.code);
-}
-
-/** Whether the same call may succeed once the store is back. */
-export const isOutage = (error: unknown): boolean =>
-  hasCode(error, "TIMEOUT", "UNAVAILABLE", "BUSY", "DISK_FULL", "STORE_FULL", "SESSION_EXPIRED", "GROUP_LEFT");
-
-export const textOf = (value: Value): string => (typeof value === "string" ? value : Buffer.from(value).toString());
 
 /** Checks the options of the adapter `name`, and returns its keys. @throws InvalidArgumentError */
 export function prefixedKeys(

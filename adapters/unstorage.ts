@@ -98,8 +98,9 @@ export default function configuredDriver(options: DriverOptions & StoreLocation)
   const ownClerk = new OwnClerk(name, location as StoreLocation);
   const driverOptions = { prefix, timeoutMs, ttl } as DriverOptions;
 
-  // `getInstance` hands the Clerk to the program, so it pins the Clerk, which is then no longer closed when idle.
-  const driver = driverOf(keysOf(name, ownClerk, driverOptions), driverOptions, () => ownClerk.pin());
+  // An `OwnClerk` may close its Clerk while that is idle. `pin` prevents this once the program holds the Clerk itself.
+  const getInstance = (): Promise<Clerk> => ownClerk.pin();
+  const driver = driverOf(keysOf(name, ownClerk, driverOptions), driverOptions, getInstance);
   const dispose = async (): Promise<void> => {
     driver.dispose();
     await ownClerk.close();
@@ -136,7 +137,8 @@ function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: ()
     },
     getMeta: async (key) => {
       const entry = await keys.entry(key);
-      return entry && (entry.remainingMs === undefined ? {} : { ttl: Math.ceil(entry.remainingMs / 1000) });
+      if (entry === null) return null;
+      return entry.remainingMs === undefined ? {} : { ttl: Math.ceil(entry.remainingMs / 1000) };
     },
     setItem: put,
     setItemRaw: put,

@@ -65,9 +65,10 @@ export class KeyMap<V> {
     if (!this.#map.delete(found)) return false;
     if (found === this.#sorted[at]) removeAt(this.#sorted, at);
 
-    // Shrink once the map is down to a quarter of its peak, and well within the size of a small map.
     this.#peakSize = Math.max(this.#peakSize, this.size + 1);
-    if (this.#peakSize > MIN_PEAK_SIZE && this.size <= Math.min(this.#peakSize / 4, MAX_SMALL_SIZE / 2)) this.#shrink();
+    const isFarBelowPeak = this.#peakSize > MIN_PEAK_SIZE && this.size <= this.#peakSize / 4;
+    const isSmallAgain = this.size <= MAX_SMALL_SIZE / 2;
+    if (isFarBelowPeak && isSmallAgain) this.#shrink();
     return true;
   }
 

@@ -28,7 +28,10 @@ const LARGEST_ARENA = 1 << 20;
  */
 const packr: TypedPackr = new Packr({ useRecords: false, variableMapSize: true, useToJSON: false });
 
-/** Whether the value being encoded has a part that msgpackr would write wrongly; see `normalize`. */
+/**
+ * The second result of `scanValue`, kept here so that the scan allocates nothing: whether the value has a part that
+ * msgpackr would write wrongly, and that `normalize` must replace.
+ */
 let mustNormalize = false;
 
 /**
@@ -60,6 +63,7 @@ function pack(value: unknown, what: string, mode: number): Uint8Array {
     throw new EncodeError(findProblem(value, what, []) ?? `${what} changed while it was being encoded`);
   }
 
+  if (mustNormalize) registerNegativeZero();
   const bytes = packr.pack(mustNormalize ? normalize(value) : value, mode);
   if (bytes.buffer.byteLength > LARGEST_ARENA) packr.useBuffer(Buffer.allocUnsafeSlow(ARENA_BYTES));
   return bytes;
@@ -182,18 +186,20 @@ class NegativeZero {}
 const NEGATIVE_ZERO_BYTES = Uint8Array.of(0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0);
 let isExtensionRegistered = false;
 
+/** Registers the extension only once it is needed, because msgpackr tests every byte string against every extension. */
+function registerNegativeZero(): void {
+  if (isExtensionRegistered) return;
+  isExtensionRegistered = true;
+  // msgpackr expects a type number. It is never written, because `writeNegativeZero` writes the whole value itself.
+  const extension = { Class: NegativeZero, type: 0x7f, pack: writeNegativeZero };
+  addExtension(extension);
+}
+
 /**
  * Copies validated data, replacing each -0 with a `NegativeZero`, and bytes with a view of this realm. This is rare, so
  * it may be slow.
  */
 function normalize(value: unknown): unknown {
-  if (!isExtensionRegistered) {
-    isExtensionRegistered = true;
-    // Register the extension lazily, because msgpackr tests every byte string against every extension.
-    const extension = { Class: NegativeZero, type: 0x7f, pack: writeNegativeZero };
-    addExtension(extension);
-  }
-
   if (Object.is(value, -0)) return new NegativeZero();
   if (Array.isArray(value)) return value.map(normalize);
   if (isBytes(value)) return new Uint8Array(value.buffer, value.byteOffset, value.length);

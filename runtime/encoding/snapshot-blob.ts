@@ -93,7 +93,7 @@ export class SnapshotBlob {
     return (this.#file as BlobFile).read(offset, Math.min(length, this.length - offset));
   }
 
-  /** Records that `file` holds the bytes, and drops them from memory if `release` has been called. */
+  /** Storage calls this once `file` holds the bytes. It drops them from memory if `release` has been called. */
   movedTo(file: BlobFile): void {
     this.#file = file;
     if (this.#isReleased) this.#chunks = null;
@@ -106,8 +106,8 @@ export class SnapshotBlob {
   }
 
   /**
-   * Drops the bytes from memory as soon as a file holds them. It also unpins the file, so that storage may close it
-   * once a newer snapshot supersedes it.
+   * Says that the holder has finished with the blob. The bytes then leave memory as soon as a file holds them, and
+   * storage may close that file once a newer snapshot supersedes it.
    */
   release(): void {
     this.#isReleased = true;
@@ -119,13 +119,19 @@ export class SnapshotBlob {
   /** Returns the index of the chunk that holds the byte at `offset`, by binary search. */
   #chunkAt(offset: number): number {
     const chunks = this.#chunks as readonly Uint8Array[];
-    if (this.#starts.length < chunks.length) {
-      // The running sum is the end of a chunk, and the chunk starts `length` bytes earlier.
-      let end = 0;
-      this.#starts = chunks.map(({ length }) => (end += length) - length);
-    }
+    if (this.#starts.length < chunks.length) this.#starts = startsOf(chunks);
 
     // Find the first chunk that starts after `offset`, which cannot be chunk 0. The chunk before it holds the byte.
     return bisect(1, chunks.length, (at) => (this.#starts[at] as number) > offset) - 1;
   }
+}
+
+function startsOf(chunks: readonly Uint8Array[]): number[] {
+  const starts: number[] = [];
+  let offset = 0;
+  for (const chunk of chunks) {
+    starts.push(offset);
+    offset += chunk.length;
+  }
+  return starts;
 }

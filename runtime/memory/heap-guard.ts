@@ -6,7 +6,7 @@
 // spare.
 //
 // As the heap fills, the guard goes through these stages:
-// 1. Below three quarters of the limit, it does nothing.
+// 1. Below three quarters of the limit, it only measures, and below half it does not even do that in detail.
 // 2. Above that, it turns off V8's early abort after futile collections, for the whole process.
 // 3. Within `MARGIN_BYTES` of the limit, it collects garbage, and throws if that frees too little.
 //
@@ -23,13 +23,16 @@ const MARGIN_BYTES = 2 << 20;
 const ALMOST_FINISHED_BYTES = 3 << 20;
 /** The margin for an almost finished load: two of V8's pages. Some must remain, because the estimate can be wrong. */
 const NARROW_MARGIN_BYTES = 512 << 10;
-/** The commands of a log are decoded in batches of this size, with no check in between. */
+/** The most growth to expect between two checks, because a log's commands are decoded in batches of this size. */
 const MAX_STEP_BYTES = 1 << 20;
 /** V8 begins to count futile collections a little above this fraction of the heap. */
 const NEAR_FRACTION = 3 / 4;
 /** A collection must leave this fraction of the heap for further loading, or the next one would follow at once. */
 const MIN_FREE_FRACTION = 0.002;
-/** V8 reserves three semi-spaces for the young generation, of which the "new space" has two. */
+/**
+ * The young generation's share of the heap, relative to the "new space" that V8 reports. V8 reserves three equal blocks
+ * (semi-spaces) for young objects, and the new space has two of them.
+ */
 const YOUNG_PER_NEW_SPACE = 3 / 2;
 
 type Collect = (options?: { type: "minor" }) => void;
@@ -74,10 +77,13 @@ export function guardHeap(progress?: () => number, followingBytes?: () => number
   };
 
   /** Whether the load is almost finished, and its next step leaves the narrow margin free. */
-  const mayJustFinish = (): boolean => {
+  const canFinishInMargin = (): boolean => {
     const growth = expectedGrowth();
     if (growth >= ALMOST_FINISHED_BYTES) return false;
-    const nextStep = Math.min(MAX_STEP_BYTES, growth + (followingBytes?.() ?? 0));
+
+    // The next step can at most load all that is left, including the log.
+    const logBytes = followingBytes?.() ?? 0;
+    const nextStep = Math.min(MAX_STEP_BYTES, growth + logBytes);
     const { taken, limit } = measure();
     return taken + nextStep < limit - NARROW_MARGIN_BYTES;
   };
@@ -85,28 +91,31 @@ export function guardHeap(progress?: () => number, followingBytes?: () => number
   return () => {
     const { used_heap_size: used, total_heap_size: total } = getHeapStatistics();
     leastUsed = Math.min(leastUsed, used);
-    // A heap below half of its limit is far from full, so it needs no detailed measurement.
-    if (total >= (leastLimit ??= heapBytesOfProcess()) / 2) makeRoom(mayJustFinish);
+    leastLimit ??= heapBytesOfProcess();
+    if (total >= leastLimit / 2) makeRoom(canFinishInMargin);
   };
 }
 
 /** Collects garbage if the heap is full, the cheapest way first. @throws HeapTooSmallError */
-function makeRoom(mayJustFinish: () => boolean): void {
+function makeRoom(canFinishInMargin: () => boolean): void {
   const { taken, limit } = measure();
   if (taken < limit * NEAR_FRACTION) return;
 
   // This comes before a collection is needed, because V8's early abort must be off from here on.
   collect ??= takeOverCollections();
-  if (taken < limit - MARGIN_BYTES || mayJustFinish()) return;
+  if (taken < limit - MARGIN_BYTES || canFinishInMargin()) return;
 
   // A collection must free a little more than the margin, or the next check would collect again.
-  const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES || mayJustFinish();
+  const targetBytes = limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES;
+  const hasRoom = (): boolean => measure().taken < targetBytes || canFinishInMargin();
+
   collect({ type: "minor" });
   if (hasRoom()) return;
 
   collect();
   if (hasRoom()) return;
 
+  // Last, compact the heap, which frees the pages that are only partly used.
   setFlagsFromString("--compact-on-every-full-gc");
   collect();
   setFlagsFromString("--no-compact-on-every-full-gc");
@@ -115,7 +124,7 @@ function makeRoom(mayJustFinish: () => boolean): void {
 
 /**
  * Returns the `limit` of the old generation, and the bytes that would be `taken` of it if all young objects survived.
- * V8 counts whole pages. It also updates `youngBytes`.
+ * Each measurement also updates `youngBytes`.
  *
  * Unless --max-old-space-size gives the limit, it is the whole heap's limit minus `youngBytes`. That is too high until
  * the young generation has its full size, which it reaches early in a long load.
@@ -126,7 +135,9 @@ function measure(): { readonly taken: number; readonly limit: number } {
     if (name === "new_space") {
       youngBytes = Math.max(youngBytes, floorToPowerOfTwo(size) * YOUNG_PER_NEW_SPACE);
     }
-    taken += name.startsWith("new_") ? used : size;
+    // Young objects would bring only their own bytes, whereas V8 counts the old spaces in whole pages.
+    const isYoung = name.startsWith("new_");
+    taken += isYoung ? used : size;
   }
 
   const total = getHeapStatistics().heap_size_limit;

@@ -3,7 +3,7 @@
 //
 // A holder that is alone may use the whole limit. A reserve on top of the limit is open only to holders that hold
 // little, so a full limit stops the holder that has filled it, and no other. The reserve has a dynamic threshold
-// (Choudhury and Hahne, 1998): a holder may have half of what is free, so the next one still finds some.
+// (Choudhury and Hahne, 1998): a holder may have half of what is free in the reserve, so the next one still finds some.
 
 import { getOrMake } from "../collections/maps.js";
 
@@ -82,7 +82,8 @@ export class Shares {
    */
   wait(holder: string, amount: number, onTaken: () => void): () => void {
     const waiter = { amount, onTaken };
-    const waiters = getOrMake(this.#waiting, holder, () => new Set()).add(waiter);
+    const waiters = getOrMake(this.#waiting, holder, () => new Set());
+    waiters.add(waiter);
     return () => {
       if (!waiters.delete(waiter)) return;
       if (waiters.size === 0) this.#waiting.delete(holder);
@@ -125,7 +126,8 @@ export class Shares {
     if (this.#waiting.size === 0 || this.#isWaking) return;
     this.#isWaking = true;
     try {
-      while (this.#admitOne());
+      let hasAdmitted = true;
+      while (hasAdmitted) hasAdmitted = this.#admitOne();
     } finally {
       this.#isWaking = false;
     }
@@ -136,7 +138,7 @@ export class Shares {
     const queues = [...this.#waiting].sort(([a], [b]) => this.heldBy(a) - this.heldBy(b));
     for (const [rank, [holder, waiters]] of queues.entries()) {
       // Take the holder's oldest waiter. A set in `#waiting` is never empty.
-      const [waiter] = waiters as Iterable<Waiter> as [Waiter];
+      const waiter = waiters.values().next().value as Waiter;
       // Only the holder that holds least may use the room within the limit. The others must fit the reserve.
       const mayUseLimit = rank === 0 && this.#total + waiter.amount <= this.limit;
       if (!mayUseLimit && !this.#fitsReserve(holder, waiter.amount)) continue;
@@ -155,8 +157,8 @@ export class Shares {
 }
 
 /**
- * Groups items by their holder, and returns the group with the highest weight, in the items' order. By default each
- * weighs 1.
+ * Finds the holder to evict from when a limit is exceeded. It groups items by their holder, and returns the group with
+ * the highest weight, in the items' order. By default each item weighs 1.
  */
 export function heaviestGroup<T>(
   items: Iterable<T>,

@@ -28,7 +28,8 @@ export class WorkBudget {
 
   /** Charges work to this slice, and returns whether the budget is spent. */
   spend(work: number): boolean {
-    return (this.#spent += work) >= this.#limit;
+    this.#spent += work;
+    return this.#spent >= this.#limit;
   }
 
   /** Begins a new slice. */
@@ -60,6 +61,7 @@ export function turnsOf(clock: Clock): NextTurn {
 export class TimeSlicer extends WorkBudget {
   readonly #nextTurn: NextTurn;
   readonly #jobs = new Set<() => void>();
+  /** Cancels the next turn. It is undefined while none is scheduled. */
   #cancelTurn: (() => void) | undefined;
 
   constructor(limit: number, nextTurn: NextTurn) {
@@ -111,7 +113,8 @@ export class TimeSlicer extends WorkBudget {
   }
 
   #schedule(): void {
-    if (this.#jobs.size > 0) this.#cancelTurn ??= this.#nextTurn(this.#runTurn);
+    const isScheduled = this.#cancelTurn !== undefined;
+    if (this.#jobs.size > 0 && !isScheduled) this.#cancelTurn = this.#nextTurn(this.#runTurn);
   }
 
   readonly #runTurn = (): void => {
@@ -121,7 +124,8 @@ export class TimeSlicer extends WorkBudget {
     let jobsLeft = this.#jobs.size;
     try {
       for (const job of this.#jobs) {
-        if (jobsLeft-- === 0 || this.isSpent) break;
+        if (jobsLeft === 0 || this.isSpent) break;
+        jobsLeft--;
         this.#jobs.delete(job);
         job();
       }
