@@ -122,6 +122,7 @@ export class KvClient implements AsyncDisposable {
     const linkOptions = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
     this.#discovery = new Discovery(seeds, linkOptions, identity);
     this.#reachability = new Reachability(this.#discovery, {
+      client: this,
       clock: runtime.clock,
       connectTimeoutMs: connectTimeoutMs === undefined ? undefined : validated.connectTimeoutMs,
       onWaiting: reportWaiting,
@@ -270,7 +271,7 @@ export class KvClient implements AsyncDisposable {
    * Resolves to the id of the new leader.
    * @throws RequestRefusedError with the leader's code; UnavailableError; TimeoutError
    */
-  transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
+  async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
     const access = {
       group: this.#group,
       clock: this.#runtime.clock,
@@ -332,7 +333,13 @@ export class KvClient implements AsyncDisposable {
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
-    return this.#reachability.whyNot();
+    const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
+      if (isRemoved) return [];
+      const trouble = end.about().trouble ?? objection;
+      const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
+      return trouble === null ? [] : [`${name}: ${trouble}`];
+    });
+    return reasons.join("; ");
   }
 
   /** Ends this client's sessions and closes its connections. Calls still pending after a second fail with STOPPED. */

@@ -1,5 +1,5 @@
-// Decides whether a `KvClient` can reach its cluster: it waits for the first connection, says why nodes are not
-// connected, and tells the calls when to fail instead of retrying. discovery.ts owns the connections.
+// Decides whether a `KvClient` can reach its cluster: it waits for the first connection, and tells the calls when to
+// fail instead of retrying. discovery.ts owns the connections.
 
 import { pausesOf, type Clock } from "../../runtime/index.js";
 import { StoppedError, WAITING_MS, type Waiting } from "../../service/internal.js";
@@ -12,6 +12,8 @@ import type { Discovery } from "./discovery.js";
 const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
 
 export interface ReachabilityOptions {
+  /** Released members of the `KvClient`. They are called through it, because a subclass may override them. */
+  readonly client: { readonly nodes: readonly number[]; whyNot(): string };
   readonly clock: Clock;
   /** The setting `connectTimeoutMs`, if the program has given it. */
   readonly connectTimeoutMs: number | undefined;
@@ -65,7 +67,7 @@ export class Reachability {
 
   /** Waits for the list of members. If the program's addresses have ids, they stand in for it while no node answers. */
   waitForMembers(deadline: Deadline): Promise<void> {
-    return this.#discovery.reported.length === 0 ? this.ready(deadline) : this.#waitForDiscovery(deadline);
+    return this.#options.client.nodes.length === 0 ? this.ready(deadline) : this.#waitForDiscovery(deadline);
   }
 
   /** Returns the error with which calls should fail instead of retrying, or null. */
@@ -82,13 +84,7 @@ export class Reachability {
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
-    const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
-      if (isRemoved) return [];
-      const trouble = end.about().trouble ?? objection;
-      const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
-      return trouble === null ? [] : [`${name}: ${trouble}`];
-    });
-    return reasons.join("; ");
+    return this.#options.client.whyNot();
   }
 
   /** Makes `fatalError` return StoppedError from now on. */
