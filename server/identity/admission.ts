@@ -169,7 +169,7 @@ export class AdmissionFilter {
    * Returns an RPC endpoint (a `ClientEnd`) that wraps `inner`, and puts each outgoing message into an `Envelope`.
    *
    * @param member The recipient. A bare id stands for a voter of the founders' list.
-   * @param toCaller An endpoint to whichever node has last called under the member's id; see `#redirectionOf`.
+   * @param toCaller An endpoint to whichever node has last connected under the member's id; see `#redirectionOf`.
    */
   end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
     const identity = this.#identity;

@@ -104,8 +104,8 @@ export function stopVerdict(health: Health, id: number): StopVerdict {
 }
 
 /**
- * Returns the obstacles of the groups that the statuses list in `groups`. The system group is missing there if it has
- * no users to store. Operators do not know it then, so its obstacle is returned only if there is no other.
+ * Returns the obstacles of the groups that the statuses list in `groups`. Nodes without authentication omit the system
+ * group there. Operators do not know it then, so its obstacle is returned only if there is no other.
  */
 function reasonsToShow(obstacles: ReadonlyMap<string, string>, statuses: readonly NodeStatus[]): string[] {
   const visible = [...obstacles].filter(([name]) => statuses.some(({ groups }) => name in groups));

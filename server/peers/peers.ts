@@ -285,7 +285,10 @@ export class Peers {
     return this.#cachingEnd(member.id, () => this.addressOf(member), group);
   }
 
-  /** Like `endOf`, but leads to the node that has last called under `id`, whatever the lists say. */
+  /**
+   * Like `endOf`, but leads to the address that was last announced in a handshake under `id`, whatever the lists say.
+   * If a replaced node connects after its successor, that is the wrong address until the successor connects again.
+   */
   callerEndOf(id: number, group: string): ClientEnd {
     // Each call makes its own end, because an announced address can change without a new version of the address book.
     const end = (): ClientEnd => this.#cachingEnd(id, () => this.#addresses.callerAddressOf(id), group);
