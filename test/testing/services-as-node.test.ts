@@ -163,6 +163,14 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     "package.json": `{ "type": "module" }`,
     "tsconfig.json": tsconfig({ module: "nodenext", target: "es2022", allowJs: true, verbatimModuleSyntax: true }),
   },
+  "the default export of a .cts file": {
+    "main.ts": `import whole, { named } from "./a.cjs"; import { required } from "./b.cjs";
+      console.log(whole.default, named, required, (await import("./a.cjs")).default === whole);`,
+    "a.cts": `export default "default"; export const named = "named";`,
+    "b.cts": `import value from "./a.cjs"; export const required = value;`,
+    "package.json": `{ "type": "module" }`,
+    "tsconfig.json": tsconfig({ module: "nodenext", target: "es2022" }),
+  },
   "TypeScript's fields before ES2022": {
     "main.ts": `import "./private";
       class Row { constructor(row: object) { Object.assign(this, row) } set role(name: string) { console.log(name) } }
