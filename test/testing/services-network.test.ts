@@ -124,6 +124,15 @@ const PROGRAMS = {
     `peer.on("error", ({ code }) => console.log(code)).on("end", () => console.log("end")).write("x"); server.close();`,
     `socket.on("data", () => socket.resetAndDestroy());`,
   ),
+  "open sockets have different local ports": `import net from "node:net"; import { once } from "node:events";
+    const server = net.createServer(); await once(server.listen(0, "127.0.0.1"), "listening");
+    const open = async () => {
+      const socket = net.connect(server.address().port, "127.0.0.1"); await once(socket, "connect"); return socket;
+    };
+    const countPorts = (sockets) => new Set(sockets.map(({ localPort }) => localPort)).size;
+    const [first, ...others] = await Promise.all([open(), open(), open()]); console.log(countPorts([first, ...others]));
+    await once(first.end(), "close"); console.log(countPorts([...others, await open(), await open()]));
+    process.exit();`,
   "unref while connecting": withSocket(
     `peer.unref();`,
     `server.unref(); socket.unref().on("connect", () => console.log("connected"));`,

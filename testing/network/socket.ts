@@ -28,7 +28,6 @@ export interface Address {
 const DATABASE_DRIVER =
   /^(pg|postgres|mysql2?|mariadb|tedious|oracledb|mongodb|io(redis|valkey)|@redis\/client|memcached|amqplib|kafkajs|@nats-io\/.*)$/;
 const MAX_PORT = 65_535;
-const FIRST_CLIENT_PORT = 32_768;
 
 const drivers = new WeakMap<NetSocket, SocketDriver>();
 /** A socket may get its timeout before it connects. */
@@ -111,6 +110,8 @@ export class SocketDriver implements Connection {
   #tcp: SimulatedSocket | undefined;
   /** Records the connection's writes for the page of a failed seed. Only a recorded run has a tap. */
   #tap: Tap | undefined;
+  /** The local port, if this side has opened the connection. */
+  #clientPort: number | undefined;
   /** The callback of the write in progress. */
   #onDrain: Callback | undefined;
   #hasRef = true;
@@ -146,8 +147,8 @@ export class SocketDriver implements Connection {
     this.#isClient = !this.#isLocal(tcp);
     tcp.once("connect", () =>
       this.#inContext(() => {
-        // Make up an ephemeral port for `socket.localPort`.
-        this.#onConnected(tcp, FIRST_CLIENT_PORT + this.#endpoint.connections.size);
+        this.#clientPort = this.#endpoint.takeClientPort();
+        this.#onConnected(tcp, this.#clientPort);
         socket.emit("connect");
         socket.emit("ready");
       }),
@@ -318,6 +319,7 @@ export class SocketDriver implements Connection {
     // As in Node, this follows the event "error" and all other ticks.
     setImmediate(() => {
       this.#endpoint.connections.delete(this);
+      if (this.#clientPort !== undefined) this.#endpoint.releaseClientPort(this.#clientPort);
       this.#drain(error ?? systemError("write", "ECANCELED", "on a closed socket"));
       socket.emit("close", error !== null);
     });
