@@ -62,10 +62,10 @@ export class CallObserver {
    * Records the start of an HTTP request that the client's process sends or serves. The returned function records the
    * outcome ("info" means unknown), and ignores all calls after its first.
    */
-  beginRequest(side: "sent" | "served", text: string): (type: "ok" | "fail" | "info", text: string) => void {
-    const callId = this.#context.recorder?.[Internal.request](this.#actor, side, text);
+  beginRequest(side: "sent" | "served", request: string): (type: "ok" | "fail" | "info", outcome: string) => void {
+    const callId = this.#context.recorder?.[Internal.request](this.#actor, side, request);
     if (callId === undefined) return () => {};
-    this.#inFlight.set(callId, text);
+    this.#inFlight.set(callId, request);
     return (type, outcome) => this.#recordEnd(callId, type, outcome);
   }
 
@@ -84,7 +84,7 @@ export class CallObserver {
     this.onCall?.();
     this.#noteArguments(name, facts, args);
 
-    const dispatched = facts.lock === "runs" ? { ...call, args: args.map((each) => this.#trackingLock(each)) } : call;
+    const dispatched = facts.lock === "runs" ? { ...call, args: args.map((each) => this.#wrapIfLockBody(each)) } : call;
     const returned = next(dispatched);
     const callId = this.#recordStart(name, facts, args);
     if (callId !== undefined && facts.yields !== undefined) {
@@ -112,14 +112,14 @@ export class CallObserver {
         // error may come from that function, so it keeps its stack trace.
         if (facts.isComposite) throw error;
         // `rejectAtCaller` gives a timeout or an abort a new stack trace, which names the program's waiting functions.
-        // The original trace lacks them: history.ts also subscribes to each request's promise, and V8's async stack
-        // traces stop at a promise with two subscribers.
+        // The original trace lacks them. V8 finds those functions by following each promise to its only subscriber, and
+        // a request's promise has a second one: the recorder for the linearizability check (history.ts).
         return rejectAtCaller(error);
       },
     );
   }
 
-  /** Records the items and the end of a watch. */
+  /** Records the items and the end of a watch: the result of `clerk.watch` or `clerk.follow`. */
   #observeWatch(watch: AsyncIterable<Changes>, callId: number): AsyncIterable<Changes> {
     const onItem = (item: IteratorResult<Changes>): void => {
       if (item.done === true) {
@@ -164,7 +164,7 @@ export class CallObserver {
   }
 
   /** If the argument is a function, returns one that counts as holding a lock while it runs. */
-  #trackingLock(argument: unknown): unknown {
+  #wrapIfLockBody(argument: unknown): unknown {
     if (typeof argument !== "function") return argument;
     return async (lock: HeldLock): Promise<unknown> => {
       this.#hold(lock);

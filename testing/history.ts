@@ -50,8 +50,9 @@ export class StoreHistory {
     const prefixes = [...this.#excludedPrefixes];
     const included = [...this.#events].filter(([key]) => !prefixes.some((prefix) => key.startsWith(prefix)));
     const history = included.flatMap(([, events]) => events).sort((a, b) => a.time - b.time);
-    // A new key starts above the versions of all deleted keys. `othersDelete` tells the checker that keys outside this
-    // history may have been deleted too, so a new key may start at any version.
+    // Unlike in etcd, a new key's version does not always start at 1: it starts above the versions of all deleted keys.
+    // `othersDelete` tells the checker that keys outside this history may have been deleted too, so it accepts any
+    // first version.
     return checkLinearizable(history, { othersDelete: true, maxNodes: MAX_SEARCH_NODES });
   }
 
@@ -77,7 +78,8 @@ export class StoreHistory {
     if (key === null || this.#excludedKeys.has(key)) return;
 
     // To the checker, a "read" returns the value and the version, and a "get" only the value. If the caller wants only
-    // the value, the Clerk may answer from its own writes, without a version.
+    // the value, the result may lack a true version, because the Clerk can take the value from its own write to the
+    // key.
     const f = reads === "value" ? "get" : "read";
     const complete = this.#invoke({ f, key });
     pending.then(
@@ -140,13 +142,14 @@ function invocationOf(op: WriteOp): Invocation | null {
 function outputOf([kind]: WriteOp, result: unknown): HistoryValue | undefined {
   if (kind === OpKind.delete) return (result as number) > 0;
   if (kind !== OpKind.putIf) return undefined;
-  // `effect` is the key's new version if the write succeeded. Otherwise it is the stored version, negated.
-  const [, effect] = result as [revision: number, effect: number];
-  return { ok: effect > 0, version: Math.abs(effect) };
+  // A successful `putIf` returns the key's new version. A failed one returns the stored version, negated.
+  const [, signedVersion] = result as [revision: number, signedVersion: number];
+  return { ok: signedVersion > 0, version: Math.abs(signedVersion) };
 }
 
 /** Returns null unless the query reads the latest value of one key. */
 function keyReadBy(query: Query): string | null {
+  // The query for a key's latest value is just the key. All other queries are tuples.
   if (typeof query === "string") return query;
   // `at` is the revision to read, and 0 means the latest.
   return query[0] === QueryKind.entry && query[EntryQueryAt.at] === 0 ? query[EntryQueryAt.key] : null;

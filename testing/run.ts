@@ -45,7 +45,9 @@ export interface Run {
   waiting: string[];
   /** Whether the body returned during `chaos`, before its first fault. */
   hasSkippedChaos?: boolean;
-  /** Whether a program has called a Clerk of the test. */
+  /**
+   * Whether a program has called a Clerk of the test. Such calls escape the program's faults, so the user is warned.
+   */
   hasBorrowedClerk?: boolean;
   /** The hash of the bytes of all messages. `report.traceHash` covers their times, but only a part of their content. */
   messageHash?: string;
@@ -167,8 +169,8 @@ function recordMessages(recorder: RunRecorder, fromMs: number): NetObserver {
   return {
     sent: (message) => (message.sentAtMs < fromMs ? undefined : messages.sent(message)),
     delivered: (message) => messages.delivered(message),
-    // An "intervention" here is always a reply that `chaos` drops as it cuts a program off, so the page shows it as a
-    // cut.
+    // The reason "intervention" means that an observer has told the network to drop the message. Only `chaos` does so,
+    // as it partitions a program off. So the page shows the reason "cut", as for any message lost to a partition.
     dropped: (message, why) => messages.dropped(message, why === "intervention" ? "cut" : why),
     duplicated: (message) => messages.duplicated(message),
   };

@@ -43,6 +43,7 @@ export class Service implements ProgramMain {
   endpoint: Endpoint | undefined;
   /** Resolves when the boot ends, to its exit code, or to null if it was killed. */
   ended: Promise<number | null> = Promise.resolve(null);
+  /** Returns the service's machine and name. It is a function, because the `Program` is created after its service. */
   readonly #program: () => Program;
   readonly #context: ServiceContext;
   #boot: Boot | undefined;

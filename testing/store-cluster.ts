@@ -79,13 +79,15 @@ export class StoreCluster implements SimulatedCluster {
    * the test, with its name, its simulated host, and its number in the recording (`actor`).
    */
   readonly #members = new WeakMap<object, Member>();
+  /** Watches for the moments at which `chaos` prefers to hit a program, such as between a commit and its reply. */
   readonly #moments = new Moments();
   readonly #partitions: Partitions;
   readonly #chaos: Chaos;
   readonly #observers = new Map<Member, CallObserver>();
   /** The numbers of unfinished calls of `chaos` and `leader`. */
   readonly #pending = { chaos: 0, leader: 0 };
-  readonly #waits = new Set<{ readonly what: string }>();
+  /** What the test is waiting for in a service's `exited` or `listening`, such as "the exit of web". */
+  readonly #testWaits = new Set<{ readonly what: string }>();
   /** The scopes of this run. `current` is the scope of the calling code. */
   readonly #scopes = runningScopes() as Scopes;
   /** The program and the sockets of each boot. */
@@ -105,6 +107,7 @@ export class StoreCluster implements SimulatedCluster {
       ...messages,
       sent: (message) => {
         messages.sent?.(message);
+        // The result may tell the network to drop the message, if a fault has waited for this reply.
         return this.#moments.sent(message);
       },
     };
@@ -129,6 +132,7 @@ export class StoreCluster implements SimulatedCluster {
       onlyFaults,
     });
 
+    // Only a recorded run copies what each program prints, for the report of its failure.
     const callingProgram = (): Member | undefined => this.#bootsByClock.get(this.#scopes.current.clock)?.program;
     this.#restoreConsole = recorder && context.output.copyConsole(callingProgram);
 
@@ -147,7 +151,7 @@ export class StoreCluster implements SimulatedCluster {
     const lines = [...this.#observers].flatMap(([{ name }, { waiting }]) =>
       waiting.length === 0 ? [] : `${name} waits in ${waiting.join(", ")}`,
     );
-    for (const { what } of this.#waits) lines.unshift(`the test waits for ${what}`);
+    for (const { what } of this.#testWaits) lines.unshift(`the test waits for ${what}`);
     if (this.#pending.leader > 0) lines.unshift("the test waits for a leader with a majority");
     if (this.isInChaos) lines.unshift("chaos is still running");
     return lines;
@@ -315,11 +319,11 @@ export class StoreCluster implements SimulatedCluster {
 
   #wait<T>(what: string, options: CallOptions, promise: Promise<T>): Promise<T> {
     const wait = { what };
-    this.#waits.add(wait);
+    this.#testWaits.add(wait);
     const limited = withDeadline(this.clock, `the wait for ${what}`, options, promise, (makeError) =>
       makeError(/* maybeApplied */ false),
     );
-    return limited.finally(() => this.#waits.delete(wait));
+    return limited.finally(() => this.#testWaits.delete(wait));
   }
 
   #addProgram(name: string, main: ProgramMain, mayCrash = true): Program {

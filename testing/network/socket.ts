@@ -106,7 +106,8 @@ export class SocketDriver implements Connection {
   onData: (() => void) | undefined;
   readonly #socket: NetSocket;
   readonly #endpoint: Endpoint;
-  readonly #inContext: (act: () => void) => void;
+  /** Runs a callback as code of the program that owns the socket, with that program's clock and error handling. */
+  readonly #inOwnerContext: (act: () => void) => void;
   #tcp: SimulatedSocket | undefined;
   /** Records the connection's writes for the page of a failed seed. Only a recorded run has a tap. */
   #tap: Tap | undefined;
@@ -122,7 +123,7 @@ export class SocketDriver implements Connection {
   constructor(socket: NetSocket, endpoint: Endpoint) {
     this.#socket = socket;
     this.#endpoint = endpoint;
-    this.#inContext = endpoint.captureContext();
+    this.#inOwnerContext = endpoint.captureContext();
     drivers.set(socket, this);
     this.#define({
       connecting: true,
@@ -146,7 +147,7 @@ export class SocketDriver implements Connection {
     this.#attach(tcp);
     this.#isClient = !this.#isLocal(tcp);
     tcp.once("connect", () =>
-      this.#inContext(() => {
+      this.#inOwnerContext(() => {
         this.#clientPort = this.#endpoint.takeClientPort();
         this.#onConnected(tcp, this.#clientPort);
         socket.emit("connect");
@@ -200,17 +201,17 @@ export class SocketDriver implements Connection {
 
   #attach(tcp: SimulatedSocket): void {
     const socket = this.#socket;
-    // The stream decides whether to end its own side.
+    // After the peer's FIN, the `net.Socket` decides whether to end this side too. The simulated socket must not.
     this.#tcp = Object.assign(tcp, { allowHalfOpen: true });
     // Data from another machine may be split and joined at random, as on a real network.
     if (!this.#isLocal(tcp)) tcp.chunking = this.#endpoint.place.chunking;
     this.#tap = this.#endpoint.place.tapTo(tcp.remoteAddress);
     tcp.observer = this.#tap;
 
-    tcp.on("data", (bytes) => this.#inContext(() => this.#receive(bytes)));
-    tcp.on("drain", () => this.#inContext(() => this.#drain()));
+    tcp.on("data", (bytes) => this.#inOwnerContext(() => this.#receive(bytes)));
+    tcp.on("drain", () => this.#inOwnerContext(() => this.#drain()));
     tcp.once("end", () =>
-      this.#inContext(() => {
+      this.#inOwnerContext(() => {
         this.#stopReading();
         socket.push(null);
         // As in Node, an empty read makes the stream emit "end" even if nobody reads it, unless data is left in its
@@ -218,7 +219,7 @@ export class SocketDriver implements Connection {
         socket.read(0);
       }),
     );
-    tcp.once("error", ({ code = "" }) => this.#inContext(() => socket.destroy(this.#errorOf(tcp, code))));
+    tcp.once("error", ({ code = "" }) => this.#inOwnerContext(() => socket.destroy(this.#errorOf(tcp, code))));
   }
 
   #errorOf(tcp: SimulatedSocket, code: string): Error {
@@ -316,7 +317,7 @@ export class SocketDriver implements Connection {
     this.#tcp?.destroy();
     this.#stopReading();
     done(error);
-    // As in Node, this follows the event "error" and all other ticks.
+    // As in Node, "close" comes last: after "error", which `done` emits with `nextTick`, and after all other ticks.
     setImmediate(() => {
       this.#endpoint.connections.delete(this);
       if (this.#clientPort !== undefined) this.#endpoint.releaseClientPort(this.#clientPort);

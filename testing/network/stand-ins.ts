@@ -30,8 +30,8 @@ const RANDOMIZED_CRYPTO_METHODS = /^(generateKey|sign|encrypt|wrapKey|encapsulat
 export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: StandIn<unknown>): StandIns {
   const subtle = Object.getPrototypeOf(crypto.subtle) as object;
   const { WebAssembly } = globalThis as unknown as { WebAssembly: object };
-  const offloadedAll = (holder: object, names: readonly string[]): Table<unknown> =>
-    Object.fromEntries(names.map((name) => [name, offloaded(holder, name, realWork)]));
+  const offloadedMethods = (holder: object, names: readonly string[]): Table<unknown> =>
+    Object.fromEntries(names.map((name) => [name, offloadedMethod(holder, name, realWork)]));
   return new Map<object, Table<never>>([
     [globalThis, { fetch }],
     [net.Socket.prototype, socketTable(current)],
@@ -39,17 +39,18 @@ export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: S
     [http.Server.prototype, HTTP_SERVER_TABLE],
     [http.Agent.prototype, { addRequest: (call: WrappedCall<Agent>) => addRequest(call, current()) }],
     [process.getBuiltinModule("node:tls"), { connect: ({ args }) => connectTls(args) }],
-    [subtle, offloadedAll(subtle, Object.keys(subtle))],
-    [Blob.prototype, { ...offloadedAll(Blob.prototype, ["arrayBuffer", "bytes", "text"]), stream: blobStream }],
-    [WebAssembly, offloadedAll(WebAssembly, ["compile", "instantiate"])],
+    [subtle, offloadedMethods(subtle, Object.keys(subtle))],
+    [Blob.prototype, { ...offloadedMethods(Blob.prototype, ["arrayBuffer", "bytes", "text"]), stream: blobStream }],
+    [WebAssembly, offloadedMethods(WebAssembly, ["compile", "instantiate"])],
   ]);
 }
 
 /**
- * Returns a stand-in that runs a function while virtual time stands still. The work starts later, so it gets copies of
- * the caller's bytes.
+ * Returns a stand-in for a method that works in Node's thread pool. The stand-in offloads the call to `realWork`, which
+ * runs it outside the simulation, while virtual time stands still. It starts later, so it gets copies of the caller's
+ * bytes.
  */
-function offloaded(holder: object, name: string, realWork: RealWork): StandIn<unknown> {
+function offloadedMethod(holder: object, name: string, realWork: RealWork): StandIn<unknown> {
   return ({ self, args, proceed }) => {
     if (runningScopes() === null) return proceed();
     const copies = args.map(copyOf);

@@ -41,7 +41,10 @@ export interface BootContext {
 /** Node's exit code if the event loop ends while the entry file waits at a top-level `await`. */
 const UNSETTLED_AWAIT = 13;
 
-/** The program of a boot that has ended. Its remaining code may still throw, which means nothing. */
+/**
+ * The simulator reports a scope's open handles and uncaught errors to its `ScopeProgram`, which is the `Boot`. This one
+ * takes over when the boot has ended, and ignores them, because leftover code may still throw.
+ */
 const ENDED: ScopeProgram = { keepAlive: () => {}, onUncaught: () => {} };
 
 export class Boot implements ScopeProgram {
@@ -196,6 +199,7 @@ export class Boot implements ScopeProgram {
     this.#context.print(typeof data === "string" ? data : Buffer.from(data).toString());
   }
 
+  /** Wraps a callback, so that it does nothing once the boot has ended, and its errors count as uncaught. */
   #guarded(callback: Callable): Callable {
     return (...args) => {
       try {

@@ -43,6 +43,10 @@ interface Hop {
   readonly body: Buffer | ReadableStream | null;
 }
 
+/**
+ * Implements `fetch(...args)`. Each `endpoint`, or simulated process, has its own connection pool. `realWork`
+ * decompresses the bodies outside the simulation.
+ */
 export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: readonly unknown[]): Promise<Response> {
   const [input, init] = args as [string | URL | Request, RequestInit | undefined];
   // The signal of `init` overrides that of a Request, and `signal: null` removes it. This file handles aborts itself,
@@ -100,8 +104,8 @@ function failed(cause: unknown): TypeError {
 }
 
 /**
- * `node:http` reports a connection that the other side has closed like one that was reset. Node's fetch tells them
- * apart.
+ * Node's fetch tells a connection that the other side has closed from one that was reset. `node:http` reports both as
+ * ECONNRESET, but only a real reset names a system call.
  */
 function asUndiciError(error: NodeJS.ErrnoException): Error {
   if (error.code !== "ECONNRESET" || error.syscall !== undefined) return error;
@@ -185,9 +189,11 @@ function responseOf({ method }: Hop, reply: http.IncomingMessage, realWork: Real
   return new Response(webStreamOf(source, signal), { status, statusText, headers });
 }
 
-/** An abort fails an unread body even if it has arrived. Bodies share one listener, because Node warns of many. */
+/** Makes the body fail when the signal aborts. As in Node, that also hits a body that has arrived but is unread. */
 function failOnAbort(body: ReadableStreamDefaultController, signal: AbortSignal): void {
   if (signal.aborted) return body.error(signal.reason);
+
+  // All bodies share one listener on the signal, because Node warns of a leak if a signal has many.
   const listen = (): ReadableStreamDefaultController[] => {
     const bodies: ReadableStreamDefaultController[] = [];
     signal.addEventListener("abort", () => bodies.forEach((each) => each.error(signal.reason)));

@@ -27,7 +27,8 @@ const WRITES_BY_PATH = [
   "utimes",
 ];
 const WRITES_TO_SECOND_PATH = ["copyFile", "cp", "link", "symlink"];
-const HARMLESS = /^(Stats|Dirent|Dir|existsSync|globSync|unwatchFile|_toUnixTimestamp)$/;
+/** The program gets these as they are, because they neither write nor call back later. */
+const UNCHANGED_FUNCTIONS = /^(Stats|Dirent|Dir|existsSync|globSync|unwatchFile|_toUnixTimestamp)$/;
 const READING_FLAGS = new Set<unknown>([undefined, null, "r", "rs", "sr", fs.constants.O_RDONLY]);
 const OUTPUTS = new Set<unknown>([1, 2]);
 const WRITE_ADVICE =
@@ -75,14 +76,14 @@ export class Files {
     // Node also offers `fs.realpath.native`.
     Object.assign(functions["realpath"] as object, { native: functions["realpath"] });
 
-    // Every other function fails the seed when it is called, unless it is `HARMLESS`.
+    // Every other function fails the seed when it is called, unless it is `UNCHANGED_FUNCTIONS`.
     this.promises = refusingView(endpoint, "node:fs/promises", fs.promises, promiseFunctions);
     this.view = refusingView(
       endpoint,
       "node:fs",
       fs,
       { ...functions, ...this.#streams(), promises: this.promises },
-      HARMLESS,
+      UNCHANGED_FUNCTIONS,
     );
 
     // `exists` does not fit the scheme above, because its callback has no error argument.
@@ -100,7 +101,7 @@ export class Files {
     this.#openDescriptors.clear();
   }
 
-  /** Returns the synchronous form of each call that works. */
+  /** Returns the synchronous form of each simulated call, including the writes that fail with EROFS. */
   #syncCalls(): Record<string, Callable> {
     // Returns the real synchronous function, guarded so that it refuses a descriptor which the program has not opened.
     const checkingDescriptor =

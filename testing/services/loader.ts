@@ -81,10 +81,10 @@ export class Loader {
   readonly #instances = new Map<string, Instance>();
   /**
    * A module with a top-level `await` is compiled to an async generator, so its linking step returns a promise. Its
-   * code can start synchronously only after that promise has settled. This is the promise of the last such module
-   * linked.
+   * code can start synchronously only after that promise has settled. These promises settle in the order of their
+   * creation, so it is enough to wait for the last one.
    */
-  #linking: Promise<unknown> | undefined;
+  #lastAsyncLink: Promise<unknown> | undefined;
 
   constructor(options: LoaderOptions) {
     this.#options = options;
@@ -95,8 +95,8 @@ export class Loader {
     const entry = this.#link(this.#options.entry);
     const isTypeScriptAsCommonJs = TYPESCRIPT.test(entry.id) && entry.syntax === undefined;
     const fakes = isTypeScriptAsCommonJs ? this.#linkAwaitingFakes() : [];
-    if (this.#linking === undefined) return this.#evaluate(entry);
-    return this.#linking.then(async () => {
+    if (this.#lastAsyncLink === undefined) return this.#evaluate(entry);
+    return this.#lastAsyncLink.then(async () => {
       for (const fake of fakes) await this.#evaluate(fake);
       return this.#evaluate(entry);
     });
@@ -130,7 +130,7 @@ export class Loader {
     const require = (specifier: string): unknown => {
       const id = this.#resolve(specifier, file, "require");
       const exports = this.#require(id, file);
-      return TYPESCRIPT.test(file) && !this.#comesFromFile(id) ? markedIfModule(exports) : exports;
+      return TYPESCRIPT.test(file) && !this.#comesFromFile(id) ? withEsModuleMark(exports) : exports;
     };
     const resolve = (specifier: string, options?: NodeJS.RequireResolveOptions): string =>
       resolverOf(file)(specifier, options);
@@ -210,7 +210,7 @@ export class Loader {
     const importer = async (specifier: unknown): Promise<object> => {
       await new Promise((resolve) => setImmediate(resolve));
       const instance = this.#linkImport(String(specifier), file);
-      await this.#linking;
+      await this.#lastAsyncLink;
       await this.#evaluate(instance);
       return this.#namespaceOf(instance);
     };
@@ -308,7 +308,8 @@ export class Loader {
     this.#checkFormat(id);
 
     const scope = Object.create(this.#options.globals) as object;
-    // TypeScript compiles such a file to CommonJS, so it may use these.
+    // A build may turn TypeScript into CommonJS, unless the file's name or package declares it an ES module. So such a
+    // file may use the variables of CommonJS.
     if (TYPESCRIPT.test(id) && !isDeclaredModule(id)) {
       Object.assign(scope, { require: this.requireFor(id), __filename: id, __dirname: dirname(id) });
     }
@@ -325,7 +326,7 @@ export class Loader {
       for (const [name, get] of published) getters.set(name, get);
     });
     const firstStep = steps.next();
-    if (syntax.hasTopLevelAwait) this.#linking = firstStep as Promise<unknown>;
+    if (syntax.hasTopLevelAwait) this.#lastAsyncLink = firstStep as Promise<unknown>;
     for (const specifier of syntax.requests) {
       getOrMake(requested, specifier, () => this.#linkImport(specifier, id));
     }
@@ -338,14 +339,14 @@ export class Loader {
     checkImports(id, syntax, idOf);
 
     instance.run = () => {
-      for (const binding of neededBindings(id, syntax)) this.#checkImport(instance, binding);
+      for (const binding of neededBindings(id, syntax)) this.#checkIsExported(instance, binding);
       const step = steps.next();
       return syntax.hasTopLevelAwait ? (step as Promise<unknown>) : undefined;
     };
   }
 
   /** Throws if the binding names an export that an ES module lacks. */
-  #checkImport(importer: Instance, binding: Binding): void {
+  #checkIsExported(importer: Instance, binding: Binding): void {
     const { from, name } = binding;
     const { id, syntax } = importer.requested.get(from) as Instance;
     // A fake need not have a name that the importer only re-exports.
@@ -416,7 +417,7 @@ export class Loader {
  * Adds `__esModule` to a fake that has a `default`. An import that TypeScript has compiled to `require` uses that
  * export only if it sees this mark.
  */
-function markedIfModule(exports: unknown): unknown {
+function withEsModuleMark(exports: unknown): unknown {
   if (!Object.hasOwn(Object(exports), "default") || "__esModule" in (exports as object)) return exports;
   return new Proxy(exports as object, { get: (target, key) => key === "__esModule" || Reflect.get(target, key) });
 }

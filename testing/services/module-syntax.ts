@@ -55,7 +55,7 @@ export function rewriteModule(source: string): { code: string; syntax: ModuleSyn
     json: new Set(),
     hasTopLevelAwait: false,
   };
-  const edits = program.body.flatMap((statement) => takeDeclaration(statement, syntax));
+  const edits = program.body.flatMap((statement) => noteAndStrip(statement, syntax));
   if (AWAIT_OR_IMPORT_EXPRESSION.test(source)) {
     edits.push(...importerEdits(program));
     syntax.hasTopLevelAwait = awaits(program);
@@ -70,7 +70,7 @@ export function rewriteScript(source: string): string {
 }
 
 /** Notes an import or export in `syntax`, and returns the edits that remove its keywords. */
-function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): Edit[] {
+function noteAndStrip(node: Program["body"][number], syntax: ModuleSyntax): Edit[] {
   const { start, end } = node;
   const from = "source" in node && node.source ? String(node.source.value) : undefined;
   if (from !== undefined) syntax.requests.push(from);

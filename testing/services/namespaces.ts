@@ -6,6 +6,9 @@
 //   labeled    var A; $kvraftNamespace0: { export const x = 1; }
 //   compiled   var A; (function (ns) { (() => { const x = 1; ns.x = x; })() })(A || (A = {}));
 //
+// The arrow function gives the block's declarations their own scope. In `namespace A.B`, the outer function declares
+// the variable `B`, and the block may declare another `B`.
+//
 // TypeScript merges the blocks of namespaces that have the same name. Here each block becomes a function of its own,
 // and they fill the same object.
 
@@ -68,8 +71,8 @@ export function withNamespaces(
 
   // Find the labeled blocks in the stripped code, and turn them into functions.
   const namespaces = namespacesIn(statementsOf(code), heads);
-  const [name] = namespaces.flatMap((each) => borrowedNames(each, namespaces));
-  if (name !== undefined) throw refusal(`the bare name "${name}" from another block of a namespace`);
+  const [borrowed] = namespaces.flatMap((each) => borrowedNames(each, namespaces));
+  if (borrowed !== undefined) throw refusal(`the bare name "${borrowed}" from another block of a namespace`);
   return applied(code, namespaces.flatMap(asFunction));
 }
 
@@ -177,8 +180,8 @@ function publish(declaration: Declaration): string {
   const statements = declaredBy(declaration).map((name) => {
     if (!isMutable) return `${LABEL}.${name} = ${name};`;
 
-    // An inner namespace or enum begins as a variable without a value. If an earlier block has published an object
-    // under that name, the variable takes that object, so that the two merge.
+    // The variable may be that of an inner namespace or enum, which compile to a `var` without a value. If an earlier
+    // block has published an object under that name, the variable takes that object, so that the two merge.
     const merge = `if (${name} === void 0) ${name} = ${LABEL}.${name};`;
     // The property follows the variable. For `x`, this yields `get: () => x, set: (x$) => x = x$`.
     const accessors = `get: () => ${name}, set: (${name}$) => ${name} = ${name}$`;

@@ -39,8 +39,8 @@ export type ProgramProcess = EventEmitter & {
   stderr: Writable;
 };
 
-/** These describe the installation of Node, or follow the simulation already. */
-const OF_REAL_PROCESS = [
+/** These describe the installation of Node and its user, which are the same in every run. */
+const COPIED_FROM_REAL_PROCESS = [
   "allowedNodeEnvironmentFlags",
   "arch",
   "argv0",
@@ -102,7 +102,7 @@ export function makeProcess(context: ProcessContext): ProgramProcess {
       const name = (typeof type === "string" ? type : type?.type) ?? "Warning";
       const error = typeof warning === "string" ? Object.assign(new Error(warning), { name }) : warning;
       print(`(node:${pid}) ${error.name}: ${error.message}\n`);
-      // A fake of the test uses this type of warning to address the tester, instead of only the service's output.
+      // A fake module can emit a "SimulationWarning". The test shows it too, since a service's output is rarely read.
       if (error.name === "SimulationWarning") context.warn(error.message);
       process.nextTick(() => programProcess.emit("warning", error));
     },
@@ -113,7 +113,7 @@ export function makeProcess(context: ProcessContext): ProgramProcess {
     setSourceMapsEnabled: () => {},
   };
 
-  for (const name of OF_REAL_PROCESS) members[name] = Reflect.get(realProcess, name);
+  for (const name of COPIED_FROM_REAL_PROCESS) members[name] = Reflect.get(realProcess, name);
   for (const name of FROZEN_READINGS) members[name] = constant(name, Reflect.get(realProcess, name) as Callable);
   for (const name of REFUSED) members[name] = () => endpoint.refuse(`process.${name}`, "node:process");
   Object.assign(members["memoryUsage"] as object, { rss: constant("rss", realProcess.memoryUsage.rss) });
@@ -125,6 +125,7 @@ export function makeProcess(context: ProcessContext): ProgramProcess {
 /** As in Node, a value becomes a string when it is assigned. */
 function environmentOf(variables: ProcessContext["env"]): Record<string, string> {
   const all = { ...variables };
+  // Without this hook, newer versions of Node print `process.env` as "Proxy({ ... })".
   Object.defineProperty(all, inspect.custom, { value: () => ({ ...all }), configurable: true });
   return new Proxy(all, { set: (_, name, value) => Reflect.set(all, name, String(value)) });
 }
@@ -148,8 +149,8 @@ export function makeConsole({ stdout, stderr }: ProgramProcess): Console {
 }
 
 /**
- * The package reflect-metadata keeps a registry on `Reflect`, which would hold every boot in memory. The copy leaves
- * out what the test's own instance of that package has added.
+ * Returns a copy of `Reflect` for one boot. The package reflect-metadata keeps a registry on `Reflect`, which on the
+ * real one would hold every boot in memory. The copy leaves out what the test's own instance of that package has added.
  */
 function copyOfReflect(): object {
   const members = Object.entries(Object.getOwnPropertyDescriptors(Reflect));

@@ -2,8 +2,10 @@
 // queries, and looks for a fault (trial.ts). It then shrinks the steps by delta debugging, and reports them.
 //
 // A trial runs the same steps on several replicas, one after the other, and treats each in a more demanding way. The
-// `rank` of a finding is the position of the replica that has shown the fault. `rules` is the state machine's version:
-// the number that says by which rules a command is applied.
+// `rank` of a finding is the position of the replica that has shown the fault.
+//
+// `rules` is the public API's name for the state machine's version, a number. A command is applied by the rules of
+// that version.
 
 import { stripVTControlCharacters } from "node:util";
 
