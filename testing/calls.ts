@@ -14,6 +14,11 @@ const MAX_DEADLINES = 8;
 const MAX_SHOWN_LENGTH = 120;
 const MAX_SHOWN_CHANGES = 3;
 
+// `CallFacts` describes a method of the Clerk.
+const isWatch = (facts: CallFacts): boolean => facts.yields !== undefined;
+const returnsLock = (facts: CallFacts): boolean => facts.lock === "returns";
+const runsUnderLock = (facts: CallFacts): boolean => facts.lock === "runs";
+
 /** What the Clerks of one run share. */
 export interface CallContext {
   readonly runtime: SimRuntime;
@@ -76,18 +81,16 @@ export class CallObserver {
   }
 
   #observeCall(call: MethodCall, next: Dispatch): unknown {
-    // `facts` describes the method: `lock` says whether it returns a lock or runs a function under one, and `yields`
-    // marks a watch.
     const { facts, args } = call;
     const name = String(call.name);
     const { counts } = this.#context;
     this.onCall?.();
-    this.#noteArguments(name, facts, args);
+    this.#hashArguments(args);
+    this.#collectDeadlines(name, facts, args);
 
-    const dispatched = facts.lock === "runs" ? { ...call, args: args.map((each) => this.#wrapIfLockBody(each)) } : call;
-    const returned = next(dispatched);
+    const returned = next(runsUnderLock(facts) ? this.#withTrackedLock(call) : call);
     const callId = this.#recordStart(name, facts, args);
-    if (callId !== undefined && facts.yields !== undefined) {
+    if (callId !== undefined && isWatch(facts)) {
       return this.#observeWatch(returned as AsyncIterable<Changes>, callId);
     }
     if (!(returned instanceof Promise)) {
@@ -101,7 +104,7 @@ export class CallObserver {
       (result: unknown) => {
         counts.successfulCalls++;
         if (callId !== undefined) this.#recordEnd(callId, "ok", describeResult(call, result));
-        if (facts.lock === "returns" && result !== null) this.#holdUntilRelease(result as Lock);
+        if (returnsLock(facts) && result !== null) this.#holdUntilRelease(result as Lock);
         return result;
       },
       (error: Partial<KvraftError> | undefined) => {
@@ -143,19 +146,26 @@ export class CallObserver {
       });
     };
 
-    if (!("next" in watch)) return { [Symbol.asyncIterator]: () => observe(watch[Symbol.asyncIterator]()) };
-    // The result of `follow` is its own iterator.
-    observe(watch as AsyncGenerator<Changes>);
-    return watch;
+    // `clerk.follow` returns a generator, which is its own iterator. `clerk.watch` returns an iterable.
+    if ("next" in watch) {
+      observe(watch as AsyncGenerator<Changes>);
+      return watch;
+    }
+    return { [Symbol.asyncIterator]: () => observe(watch[Symbol.asyncIterator]()) };
   }
 
-  /** Mixes a call's string arguments into the run's hash, and collects the call's TTL and timeout. */
-  #noteArguments(name: string, facts: CallFacts, args: readonly unknown[]): void {
-    let ttlMs: unknown = facts.lock !== undefined || name === "lease" ? DEFAULT_TTL_MS : undefined;
+  /** Mixes the string arguments into the run's hash, so that two runs differ even if only their writes do. */
+  #hashArguments(args: readonly unknown[]): void {
     for (const argument of args) {
-      // Two runs must count as different even if they differ only in what they write.
       if (typeof argument === "string") this.#context.runtime.note(hashString(argument));
+    }
+  }
 
+  /** Adds the call's TTL and timeout to `ttls` and `timeouts`. */
+  #collectDeadlines(name: string, facts: CallFacts, args: readonly unknown[]): void {
+    const hasDefaultTtl = returnsLock(facts) || runsUnderLock(facts) || name === "lease";
+    let ttlMs: unknown = hasDefaultTtl ? DEFAULT_TTL_MS : undefined;
+    for (const argument of args) {
       if (typeof argument !== "object" || argument === null) continue;
       if ("ttlMs" in argument) ttlMs = argument.ttlMs ?? ttlMs;
       if ("timeoutMs" in argument) addDeadline(this.timeouts, argument.timeoutMs);
@@ -163,13 +173,17 @@ export class CallObserver {
     addDeadline(this.ttls, ttlMs);
   }
 
-  /** If the argument is a function, returns one that counts as holding a lock while it runs. */
-  #wrapIfLockBody(argument: unknown): unknown {
-    if (typeof argument !== "function") return argument;
+  /** Returns the call with its function wrapped, so that the client counts as holding a lock while that runs. */
+  #withTrackedLock(call: MethodCall): MethodCall {
+    const args = call.args.map((each) => (typeof each === "function" ? this.#holdingLock(each as Method) : each));
+    return { ...call, args };
+  }
+
+  #holdingLock(body: Method): (lock: HeldLock) => Promise<unknown> {
     return async (lock: HeldLock): Promise<unknown> => {
       this.#hold(lock);
       try {
-        return await (argument as Method)(lock);
+        return await body(lock);
       } finally {
         this.#locks.delete(lock);
       }
@@ -195,12 +209,14 @@ export class CallObserver {
   #recordStart(name: string, facts: CallFacts, args: readonly unknown[]): number | undefined {
     const { recorder } = this.#context;
     if (recorder === undefined) return undefined;
-    const [key, value] = args;
-    const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
-    const argument = isValue ? describe(value) : "";
-    const callId = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
 
-    if (facts.yields !== undefined) {
+    // The page shows the second argument if it is data, such as the value of a put, and not options or a function.
+    const [key, second] = args;
+    const isData = name.startsWith("put") || typeof second === "string" || typeof second === "number";
+    const shownKey = typeof key === "string" ? key : "";
+    const callId = recorder.call(this.#actor, name, shownKey, isData ? describe(second) : "");
+
+    if (isWatch(facts)) {
       this.#watches.add(callId);
     } else {
       this.#inFlight.set(callId, typeof key === "string" ? `${name} ${describe(key)}` : name);
@@ -240,7 +256,7 @@ function addDeadline(deadlines: Set<number>, ms: unknown): void {
 
 function describeResult({ name, facts }: MethodCall, result: unknown): string {
   if (result === undefined || name === "lease") return "";
-  return facts.lock === "returns" && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
+  return returnsLock(facts) && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
 }
 
 function describeChanges({ revision, changes }: Changes): string {

@@ -35,6 +35,9 @@ const LOSS_RATE: Range = [0.05, 0.4];
 /** The length of a fault in relation to a TTL or timeout. */
 const UNDER_DEADLINE: Range = [0.3, 0.9];
 const OVER_DEADLINE: Range = [1.1, 2];
+const UNDER_DEADLINE_CHANCE = 0.3;
+/** Some faults ignore the known deadlines, because a program may have others, such as `AbortSignal.timeout`. */
+const IGNORE_DEADLINES_CHANCE = 0.25;
 /** The moments that a fault may wait for. Null is any moment. Repeated entries are more likely. */
 const AIMS: readonly (Moment | null)[] = [
   "lock",
@@ -50,6 +53,11 @@ const AIMS: readonly (Moment | null)[] = [
 const AIMS_WITH_REQUESTS: readonly (Moment | null)[] = [...AIMS, "request", "request", "request"];
 /** If its moment has not come by then, a fault hits any program. */
 const MAX_WAIT_MS = 3000;
+/**
+ * A program's next startup may be far off, because it takes a crash first. So a fault waits this share of the time
+ * left.
+ */
+const STARTUP_WAIT_SHARE = 0.9;
 
 export interface ChaosContext {
   readonly clock: Clock;
@@ -97,7 +105,8 @@ export class Chaos {
       if (kinds.length === 0) continue;
 
       const meanGapMs = Math.min(sample(random, stream.meanGapMs), ms / MIN_FAULTS);
-      for (let atMs = random.next() * meanGapMs; atMs < ms; atMs += 2 * random.next() * meanGapMs) {
+      const firstAtMs = random.next() * meanGapMs;
+      for (let atMs = firstAtMs; atMs < ms; atMs += sampleGap(random, meanGapMs)) {
         const number = ++this.#plannedFaults;
         const fault = { number, kind: pick(random, kinds), random: forkRandom(random, "fault"), period };
         if (onlyFaults?.has(number) === false) continue;
@@ -148,9 +157,7 @@ export class Chaos {
     const trigger: Trigger = {
       moment,
       dropsReply: kind === "isolateApp",
-      // The fault skips 0 to 3 occurrences of its moment, and small numbers are more likely. Otherwise a program that
-      // works in bursts would be hit only in the first call of each burst.
-      skips: moment === "lock" ? 0 : Math.floor(sample(random, [1, 5])) - 1,
+      skips: moment === "lock" ? 0 : sampleSkips(random),
       canHit: (program) => canHit(kind, program),
       // The timer lets the code that is running reach its next wait, and fires before the reply arrives.
       fire: (program) => clock.setTimeout(() => this.#hitProgram(fault, program, moment), 0),
@@ -158,17 +165,16 @@ export class Chaos {
     moments.arm(trigger);
 
     const leftMs = period.endMs - clock.now();
-    // A start may be far off, because it takes a crash first.
-    const waitMs = moment === "startup" ? leftMs * 0.9 : Math.min(MAX_WAIT_MS, leftMs / 2);
+    const waitMs = moment === "startup" ? leftMs * STARTUP_WAIT_SHARE : Math.min(MAX_WAIT_MS, leftMs / 2);
     clock.setTimeout(() => {
       if (moments.disarm(trigger)) this.#hitAnyProgram(fault);
     }, waitMs);
   }
 
   /**
-   * Returns the moments to draw from. Once a program has sent a request to another program, the list has only the kinds
-   * of moments that have occurred in this run. Such programs may hardly use the store, and a fault would wait in vain
-   * for a lock or a commit.
+   * Returns the moments to draw from. Programs that send requests to each other may hardly use the store, so a fault
+   * would wait in vain for a lock or a commit. After the first such request, the list therefore has only the moments
+   * that have occurred in this run.
    */
   #aims(): readonly (Moment | null)[] {
     const { moments } = this.#context;
@@ -199,8 +205,9 @@ export class Chaos {
 
   #cutOff(fault: Fault, side: readonly MachineMember[], text: string, durationMs: number): void {
     const onHeal = this.#log(fault, text, side);
-    // With `bindsPrograms: false`, the programs outside `side` still reach every server.
-    this.#undoAfter(fault, durationMs, this.#context.partitions.begin({ sides: [side], bindsPrograms: false, onHeal }));
+    // The programs outside `side` still reach every server.
+    const heal = this.#context.partitions.begin({ sides: [side], restIncludesPrograms: false, onHeal });
+    this.#undoAfter(fault, durationMs, heal);
   }
 
   /** Crashes or pauses a machine, unless another fault has stopped it already. */
@@ -264,15 +271,30 @@ export function canHit(kind: FaultKind, program: Program): boolean {
   return kind !== "crashApp" || program.mayCrash;
 }
 
-/**
- * Draws the length of a program's fault, usually around one of its deadlines (TTLs and timeouts). One fault in four
- * ignores the known deadlines, because a program may have others, such as `AbortSignal.timeout`.
- */
+/** Draws the length of a program's fault, usually around one of its deadlines (TTLs and timeouts). */
 function durationFor(random: Random, { calls }: Program, moment: Moment | null, leftMs: number): number {
   const known = moment === "lock" ? [...calls.ttls] : [...calls.ttls, ...calls.timeouts];
   const deadlines = known.filter((ms) => ms < leftMs);
-  if (random.next() < 0.25 || deadlines.length === 0) return sample(random, APP_FAULT_MS);
-  return pick(random, deadlines) * sample(random, random.next() < 0.3 ? UNDER_DEADLINE : OVER_DEADLINE);
+  const ignoresDeadlines = random.next() < IGNORE_DEADLINES_CHANCE;
+  if (ignoresDeadlines || deadlines.length === 0) return sample(random, APP_FAULT_MS);
+
+  const deadlineMs = pick(random, deadlines);
+  const factorRange = random.next() < UNDER_DEADLINE_CHANCE ? UNDER_DEADLINE : OVER_DEADLINE;
+  return deadlineMs * sample(random, factorRange);
+}
+
+/** Samples the time between two faults, uniformly from 0 to twice the mean. */
+function sampleGap(random: Random, meanMs: number): number {
+  return 2 * random.next() * meanMs;
+}
+
+/**
+ * Samples how often a fault lets its moment pass: 0 to 3 times, and small numbers are more likely. Without skips, a
+ * program that works in bursts would be hit only in the first call of each burst.
+ */
+function sampleSkips(random: Random): number {
+  const occurrenceToHit = Math.floor(sample(random, [1, 5]));
+  return occurrenceToHit - 1;
 }
 
 /** Samples the log-uniform distribution, in which every order of magnitude is equally likely. */

@@ -68,14 +68,12 @@ export function divergenceError(first: Run, second: Run): SeedFailedError {
  * - `recorded` repeats `shrunk.run` with a recorder, for the page.
  */
 export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageDir: string): SeedFailedError {
-  const { run } = shrunk;
+  // Only the recorded run tracks the calls in flight. Its error is not used, because a test that does real I/O is not
+  // repeatable, and may have passed when it was recorded.
+  const run: Run = { ...shrunk.run, waiting: recorded.waiting };
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
-
-  // Take only the calls in flight from the recorded run, which alone tracks them. Its error is not used, because a test
-  // that does real I/O is not repeatable, and may have passed when it was recorded.
-  const runWithCalls = { ...run, waiting: recorded.waiting };
-  const thrown = errorLines(runWithCalls);
+  const thrown = errorLines(run);
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
 
   const warnings = [...run.warnings].map((warning) => shortened(`Possible cause: ${warning}`));
@@ -95,7 +93,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
 
   let page: string | undefined;
   try {
-    page = writePage(recorded, errorLines(runWithCalls, MAX_PAGE_LINES).join("\n"), shrunk.isMinimal, pageDir);
+    page = writePage(recorded, errorLines(run, MAX_PAGE_LINES).join("\n"), shrunk.isMinimal, pageDir);
     lines.push(`Page:   ${page}`);
   } catch (error) {
     lines.push(`Page:   none, because ${(error as Error).message}`);
@@ -112,10 +110,13 @@ function timeZone(): string {
 
 /** Returns the last output of a few machines. The program that has failed comes first. */
 function outputLines({ output, failure }: Run): string[] {
-  const all = [...(output?.lastLines ?? [])].filter(([, lines]) => lines.length > 0);
-  const priorityOf = ([{ name }]: (typeof all)[number]): number => Number(name === failure?.program);
-  const shown = all.toSorted((a, b) => priorityOf(b) - priorityOf(a)).slice(0, MAX_OUTPUT_MACHINES);
-  return shown.flatMap(([{ name }, lines]) => [
+  const all = [...(output?.lastLines ?? [])].map(([{ name }, lines]) => ({ name, lines }));
+  const printed = all.filter(({ lines }) => lines.length > 0);
+  const failed = printed.filter(({ name }) => name === failure?.program);
+  const others = printed.filter(({ name }) => name !== failure?.program);
+
+  const shown = [...failed, ...others].slice(0, MAX_OUTPUT_MACHINES);
+  return shown.flatMap(({ name, lines }) => [
     "",
     `The last output of ${name}:`,
     ...lines.map((line) => `  ${shortened(line.replaceAll(/\p{Cc}/gu, " "))}`),
@@ -130,32 +131,42 @@ function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
   const before = chaosFaultsOf(original).length;
   const after = chaosFaultsOf(run).length;
   if (run.faults.length === 0) return NO_FAULT;
-  // Nothing was shrunk if `chaos` injected no fault, or if the search was skipped or gave up before it removed one.
-  if (before === 0 || (run === original && !isMinimal)) return "Faults:";
+  const hasOnlyFaultsOfTest = before === 0;
+  // The search for fewer faults may have been skipped, or have given up before it removed one.
+  const hasSearchResult = isMinimal || run !== original;
+  if (hasOnlyFaultsOfTest || !hasSearchResult) return "Faults:";
+
   const search = isMinimal ? "" : "; the search for fewer reached its limit";
   return `The fewest faults that still cause it (${after} of ${before} random ones${search}):`;
 }
 
-/**
- * Returns a line such as "1.200 s  server 2 crashes, for 0.500 s". An instant fault shows no length. A fault without a
- * number comes from the test, and not from `chaos`.
- */
-function describeFault({ number, text, fromMs, toMs }: LoggedFault): string {
-  const length = toMs === undefined ? ", until the end" : `, for ${seconds(toMs - fromMs)}`;
-  return `${seconds(fromMs).padStart(9)}  ${text}${toMs === fromMs ? "" : length}${number === undefined ? " (by the test)" : ""}`;
+/** Returns a line such as "1.200 s  server 2 crashes, for 0.500 s". */
+function describeFault(fault: LoggedFault): string {
+  const start = seconds(fault.fromMs).padStart(9);
+  // Only the faults of `chaos` have numbers.
+  const origin = fault.number === undefined ? " (by the test)" : "";
+  return `${start}  ${fault.text}${describeLength(fault)}${origin}`;
+}
+
+function describeLength({ fromMs, toMs }: LoggedFault): string {
+  if (toMs === undefined) return ", until the end";
+  return toMs === fromMs ? "" : `, for ${seconds(toMs - fromMs)}`;
 }
 
 /** Returns the text of a run's error, as at most `max` lines. */
 function errorLines(run: Run, max: number = MAX_ERROR_LINES): string[] {
-  const { failure } = run;
-  // `instanceof Error` would miss an error from another realm, as under Jest, so look at the fields.
-  const { name = "Error", message } = (failure?.error ?? {}) as Partial<Error>;
-  const text = typeof message === "string" ? `${name}: ${message}` : inspect(failure?.error);
-  const lines = stripVTControlCharacters(codeOf(run) === "SIMULATION_TIMEOUT" ? describeTimeout(run) : text)
+  const text = codeOf(run) === "SIMULATION_TIMEOUT" ? describeTimeout(run) : describeError(run.failure?.error);
+  const lines = stripVTControlCharacters(text)
     .split("\n")
     .filter((line) => line.trim() !== "")
     .map(shortened);
   return truncated(lines, max);
+}
+
+function describeError(error: unknown): string {
+  // `instanceof Error` would miss an error from another realm, as under Jest, so look at the fields.
+  const { name = "Error", message } = (error ?? {}) as Partial<Error>;
+  return typeof message === "string" ? `${name}: ${message}` : inspect(error);
 }
 
 /**
@@ -189,6 +200,7 @@ function writePage(run: Run, text: string, isMinimal: boolean, pageDir: string):
     hints.unshift("Of the random faults, this run has only the fewest that still cause it.");
   }
 
+  // `illegal` would mark the operation that makes the history non-linearizable. This page marks none.
   const record = recorder.finish({ outcome: { ok: false, text, hints }, illegal: null, hash: report.traceHash });
   // A logger may colour its output for a terminal.
   const texts = record.texts.map((each) => stripVTControlCharacters(each));

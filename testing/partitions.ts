@@ -8,8 +8,11 @@ type Sides = readonly (readonly Member[])[];
 
 interface Partition {
   readonly sides: Sides;
-  /** Whether the programs that no side names reach only the servers that no side names. Otherwise they reach all. */
-  readonly bindsPrograms: boolean;
+  /**
+   * The servers that no side names form one more side, the rest. If true, the unnamed programs are on that side too.
+   * Otherwise they reach all servers.
+   */
+  readonly restIncludesPrograms: boolean;
   readonly onHeal: () => void;
 }
 
@@ -26,7 +29,7 @@ export class Partitions {
   /** A program that starts during a partition belongs to the unnamed rest. */
   addProgram(program: Program): void {
     for (const partition of this.#cuts.keys()) {
-      if (partition.bindsPrograms) this.#separate(partition, program, this.#servers);
+      if (partition.restIncludesPrograms) this.#separate(partition, program, this.#servers);
       this.#separate(partition, program, program.isService ? this.#programs : this.#services());
     }
     this.#programs.push(program);
@@ -35,7 +38,7 @@ export class Partitions {
   /** Returns a function that heals the partition. */
   begin(partition: Partition): () => void {
     this.#cuts.set(partition, []);
-    const programs = partition.bindsPrograms ? this.#programs : [];
+    const programs = partition.restIncludesPrograms ? this.#programs : [];
     for (const member of new Set([...this.#servers, ...programs, ...partition.sides.flat()])) {
       this.#separate(partition, member, this.#servers);
     }

@@ -65,17 +65,17 @@ export interface Run {
  */
 const journals = new WeakMap<RunPlan, Journal>();
 
+/** Asks for a record of the run, from which failure.ts builds a page. */
+export interface Recording {
+  /** Earlier messages are left out, so that the page stays small. */
+  readonly messagesFromMs: number;
+}
+
 /**
- * Runs a test once, and checks its history. With `messagesFromMs`, the run is recorded, with the messages from that
- * time on.
+ * Runs a test once, and checks its history.
  * @throws AbortError if the signal aborts. Every other error is the run's `failure`.
  */
-export async function runOnce(
-  settings: Settings,
-  body: TestBody,
-  plan: RunPlan,
-  messagesFromMs?: number,
-): Promise<Run> {
+export async function runOnce(settings: Settings, body: TestBody, plan: RunPlan, recording?: Recording): Promise<Run> {
   const { seed, onlyFaults } = plan;
   const { limitMs, servers, signal } = settings;
   const run: Run = {
@@ -92,13 +92,15 @@ export async function runOnce(
 
   const main = (runtime: SimRuntime): Promise<StoreHistory> => {
     const { clock } = runtime;
-    // The network has one observer. It records the messages of a recorded run, or else hashes those of a compared run.
-    let messages: NetObserver =
-      plan.isCompared === true ? { sent: ({ bytes }) => void messageHasher.update(bytes) } : {};
-    if (messagesFromMs !== undefined) {
+    // The network takes only one observer, so a recorded run does not hash its messages.
+    let messages: NetObserver = {};
+    if (recording !== undefined) {
       const replay = replayVariables(seed, onlyFaults);
+      // The test creates its clients as it goes, so failure.ts fills in their number at the end.
       run.recorder = new RunRecorder({ title: `Seed ${seed}`, servers, clients: 0, seed, replay, clock });
-      messages = recordMessages(run.recorder, messagesFromMs);
+      messages = recordMessages(run.recorder, recording.messagesFromMs);
+    } else if (plan.isCompared === true) {
+      messages = { sent: ({ bytes }) => void messageHasher.update(bytes) };
     }
 
     const history = new StoreHistory(clock);
@@ -122,7 +124,7 @@ export async function runOnce(
         messages,
         output,
         sent,
-        // The TCP data that programs of `cluster.spawn` send counts as messages too.
+        // A function that the test has spawned as a program may send TCP data, which counts as messages too.
         onSpawnSends: (data) => void messageHasher.update(data),
         journal: getOrMake(journals, plan, () => []),
         warn: (message) => void run.warnings.add(message),

@@ -62,19 +62,26 @@ export class Service implements ProgramMain {
 
     // The entry file runs in an event of its own, after `run` or `start` has returned.
     process.clock.setTimeout(() => {
-      // This serves the program's `process.kill` on itself. An invalid signal throws at once, and a valid one arrives
-      // in a later event.
-      const kill = (signal: unknown): void =>
-        void process.clock.setTimeout(this.kill.bind(this, signalName(signal)), 0);
-      this.#boot = this.#context.boot(process, { print: (text) => this.#print(text), kill, warn: this.#context.warn });
+      this.#boot = this.#context.boot(process, {
+        print: (text) => this.#print(text),
+        kill: (signal) => this.#signalSelf(process, signal),
+        warn: this.#context.warn,
+      });
       this.#boot.start();
     }, 0);
+  }
+
+  /** Serves the program's `process.kill` on itself. An invalid signal throws at once, and a valid one arrives later. */
+  #signalSelf(process: Process, signal: unknown): void {
+    const name = signalName(signal);
+    process.clock.setTimeout(() => this.kill(name), 0);
   }
 
   /** The machine calls this if the program exits by itself, just before `onEnd`. */
   onExit(code: number): void {
     this.exitCode = code;
-    this.#hangUp(`exits with code ${code}`);
+    this.#closeConnections();
+    this.#record("exit", `exits with code ${code}`);
     if (this.#context.restarts) {
       this.#scheduleRestart();
     } else if (code !== 0) {
@@ -97,14 +104,17 @@ export class Service implements ProgramMain {
   }
 
   kill(signal: NodeJS.Signals): void {
-    this.#context.recorder?.[Internal.programEvent](this.#program().actor, "signal", `gets ${signal}`);
+    this.#record("signal", `gets ${signal}`);
 
-    // The program survives if `deliver` finds a listener to hand the signal to, or if the signal is harmless by
-    // default.
-    if (signal !== "SIGKILL" && (this.#boot?.deliver(signal) || HARMLESS_SIGNALS.has(signal))) return;
+    // The program survives any other signal than SIGKILL if it has a listener, or if the signal is harmless by default.
+    if (signal !== "SIGKILL") {
+      const hasListener = this.#boot?.deliver(signal) ?? false;
+      if (hasListener || HARMLESS_SIGNALS.has(signal)) return;
+    }
 
     this.signalCode = signal;
-    this.#hangUp(`is killed by ${signal}`);
+    this.#closeConnections();
+    this.#record("exit", `is killed by ${signal}`);
     this.#program().machine.crash(/* power */ false);
     if (this.#context.restarts) this.#scheduleRestart();
   }
@@ -118,9 +128,12 @@ export class Service implements ProgramMain {
     }, RESTART_DELAY_MS);
   }
 
-  #hangUp(why: string): void {
+  #closeConnections(): void {
     for (const connection of this.endpoint?.connections ?? []) connection.hangUp();
-    this.#context.recorder?.[Internal.programEvent](this.#program().actor, "exit", why);
+  }
+
+  #record(event: "signal" | "exit", text: string): void {
+    this.#context.recorder?.[Internal.programEvent](this.#program().actor, event, text);
   }
 
   #print(text: string): void {
@@ -132,9 +145,10 @@ export class Service implements ProgramMain {
 
 /** Accepts a signal's name or its number, and returns the name. */
 function signalName(signal: unknown): NodeJS.Signals {
-  const [name] = Object.entries(SIGNALS).find((nameAndNumber) => (nameAndNumber as unknown[]).includes(signal)) ?? [];
-  if (name === undefined) throw mustBe("the signal", 'the name or the number of one, such as "SIGTERM"', signal);
-  return name as NodeJS.Signals;
+  for (const [name, number] of Object.entries(SIGNALS)) {
+    if (signal === name || signal === number) return name as NodeJS.Signals;
+  }
+  throw mustBe("the signal", 'the name or the number of one, such as "SIGTERM"', signal);
 }
 
 export class ServiceHandle extends MachineHandle implements SimulatedService {
@@ -181,9 +195,13 @@ export class ServiceHandle extends MachineHandle implements SimulatedService {
     let isAbandoned = false;
     const listens = poll(this.#context.clock, { intervalMs: LISTEN_POLL_MS }, () => {
       if (isAbandoned) return true;
-      if (this.exitCode === null || this.#context.restarts) return Boolean(this.#service.endpoint?.ports.size);
-      const message = `${this.name} has exited with code ${this.exitCode} instead of listening; its output may say why`;
-      throw new KvraftError("PROCESS_EXITED", message);
+      const hasExitedForGood = this.exitCode !== null && !this.#context.restarts;
+      if (hasExitedForGood) {
+        const message = `${this.name} has exited with code ${this.exitCode} instead of listening; its output may say why`;
+        throw new KvraftError("PROCESS_EXITED", message);
+      }
+      const openPorts = this.#service.endpoint?.ports.size ?? 0;
+      return openPorts > 0;
     });
     await this.#context.wait(`a port of ${this.name}`, options, listens).finally(() => (isAbandoned = true));
   }

@@ -80,8 +80,10 @@ export async function simulateStore(
 
 /** Confirms that a failure repeats, shrinks it, and records it. */
 async function investigate(settings: Settings, body: TestBody, failed: Run): Promise<SeedFailedError> {
-  const record = ({ plan, report }: Run): Promise<Run> =>
-    runOnce(settings, body, plan, report.virtualMs * (1 - MAX_PAGE_EVENTS / Math.max(1, report.events)));
+  const record = ({ plan, report }: Run): Promise<Run> => {
+    const messagesFromMs = report.virtualMs * (1 - MAX_PAGE_EVENTS / Math.max(1, report.events));
+    return runOnce(settings, body, plan, { messagesFromMs });
+  };
   // In this case the simulator has named the cause, which says more than a difference between two runs.
   const usesRealWorld = codeOf(failed) === "NOT_DETERMINISTIC";
   const shouldShrink =

@@ -13,7 +13,7 @@ import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, li
 import { mustBe, nonEmpty, oneOf, positive, someOf, timeOfDay, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Clock, Random, Runtime, Sockets } from "../runtime/index.js";
 import { actorOf, clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
-import type { NetObserver, Process, Scopes } from "../sim/internal.js";
+import type { Cluster, NetObserver, Process, Scopes } from "../sim/internal.js";
 import { CallObserver, type CallContext } from "./calls.js";
 import { APP_FAULTS, canHit, Chaos, SERVER_FAULTS } from "./chaos.js";
 import type { ChaosOptions, FaultKind, PartitionSide, RunOptions, SimulatedCluster } from "./contract.js";
@@ -22,7 +22,7 @@ import type { FaultLog } from "./fault-log.js";
 import type { StoreHistory } from "./history.js";
 import { AppMachine, MachineHandle, type Member, type Program, type ProgramMain } from "./machines.js";
 import { Moments } from "./moments.js";
-import type { Journal } from "./network/index.js";
+import type { Journal, Place } from "./network/index.js";
 import type { Settings } from "./options.js";
 import type { Output } from "./output.js";
 import { describePartition, Partitions } from "./partitions.js";
@@ -72,6 +72,8 @@ export class StoreCluster implements SimulatedCluster {
   readonly random: Random;
   readonly #context: RunContext;
   readonly #servers: Servers;
+  /** The simulator's hosts and network, on which the servers and all clients run. */
+  readonly #topology: Cluster;
   readonly #serverHandles: readonly MachineHandle[];
   readonly #programs: Program[] = [];
   /**
@@ -91,7 +93,7 @@ export class StoreCluster implements SimulatedCluster {
   /** The scopes of this run. `current` is the scope of the calling code. */
   readonly #scopes = runningScopes() as Scopes;
   /** The program and the sockets of each boot. */
-  readonly #bootsByClock = new WeakMap<Clock, { program?: Program; sockets: Sockets }>();
+  readonly #bootsByClock = new WeakMap<Clock, { program: Program; sockets: Sockets }>();
   readonly #services: Service[] = [];
   #serviceHost: ServiceHost | undefined;
   readonly #restoreConsole: (() => void) | undefined;
@@ -112,6 +114,7 @@ export class StoreCluster implements SimulatedCluster {
       },
     };
     this.#servers = new Servers(runtime, settings, observer, recorder);
+    this.#topology = this.#servers.cluster;
     const { members } = this.#servers;
     this.servers = [...members.keys()];
     this.#serverHandles = members.map((member) => {
@@ -177,7 +180,7 @@ export class StoreCluster implements SimulatedCluster {
       const isCalledOutsideTestBody = runningScopes()?.current.clock !== this.clock;
       if (isCalledOutsideTestBody) this.#context.onBorrowedClerk();
     };
-    return this.#makeClerk(member, calls, this.#servers.cluster.clientEnds(client), clerkRuntime);
+    return this.#makeClerk(member, calls, this.#topology.clientEnds(client), clerkRuntime);
   }
 
   spawn<T>(main: (clerk: Clerk) => T, options: SpawnOptions = {}): SimulatedProgram<Awaited<T>> {
@@ -213,11 +216,12 @@ export class StoreCluster implements SimulatedCluster {
   run(file: string | URL, options: RunOptions = {}): SimulatedService {
     const { log, output, recorder, warn } = this.#context;
     const spec = specOf(file, options, `service${this.#services.length + 1}`);
-    const host = (this.#serviceHost ??= this.#makeServiceHost());
-    host.reserve(spec.name);
+    this.#serviceHost ??= this.#makeServiceHost();
+    const serviceHost = this.#serviceHost;
+    serviceHost.reserve(spec.name);
 
-    // The context, the service and the program refer to each other. The callbacks use `program` only once it has
-    // started.
+    // The `Program` is the machine that runs the `Service`, so it is created last. The callbacks use it only once the
+    // machine has started.
     const context: ServiceContext = {
       clock: this.clock,
       log,
@@ -226,11 +230,11 @@ export class StoreCluster implements SimulatedCluster {
       warn,
       restarts: spec.restart,
       wait: (what, limits, promise) => this.#wait(what, limits, promise),
-      endpoint: () => host.network.current(),
+      endpoint: () => serviceHost.network.current(),
       boot: (process, serviceCallbacks) => {
         const makeClerk = (): Clerk => this.#makeClerk(program, program.calls, process.servers, process);
         const servers = (): ReturnType<Servers["statesSeenBy"]> => this.#servers.statesSeenBy(program.host);
-        return host.boot(spec, { runtime: process, makeClerk, servers }, serviceCallbacks);
+        return serviceHost.boot(spec, { runtime: process, makeClerk, servers }, serviceCallbacks);
       },
     };
     const service: Service = new Service(() => program, context);
@@ -239,7 +243,7 @@ export class StoreCluster implements SimulatedCluster {
     const handle = new ServiceHandle(program, service, context);
     this.#services.push(service);
     this.#members.set(handle, program);
-    host.announce(program);
+    serviceHost.announce(program);
     program.machine.start();
     return handle;
   }
@@ -254,9 +258,9 @@ export class StoreCluster implements SimulatedCluster {
 
   machine(server: number): SimulatedMachine {
     refusePromise("machine", server);
-    return this.#serverHandles[
-      integer(0, this.#serverHandles.length - 1)(server, "a server's number")
-    ] as MachineHandle;
+    const checkServerNumber = integer(0, this.#serverHandles.length - 1);
+    const index = checkServerNumber(server, "a server's number");
+    return this.#serverHandles[index] as MachineHandle;
   }
 
   async leader(): Promise<number> {
@@ -282,8 +286,8 @@ export class StoreCluster implements SimulatedCluster {
 
     const actors = named.map(({ actor }) => actor);
     const onHeal = this.#context.log.begin("partition", describePartition(sides), actors);
-    // With `bindsPrograms: true`, a program that no side names reaches only the servers that no side names.
-    return this.#partitions.begin({ sides, bindsPrograms: true, onHeal });
+    // All servers and programs that the sides leave out form one more side, the rest.
+    return this.#partitions.begin({ sides, restIncludesPrograms: true, onHeal });
   }
 
   heal(...surplus: unknown[]): void {
@@ -320,6 +324,7 @@ export class StoreCluster implements SimulatedCluster {
   #wait<T>(what: string, options: CallOptions, promise: Promise<T>): Promise<T> {
     const wait = { what };
     this.#testWaits.add(wait);
+    // A wait changes nothing, so its timeout or abort must not say that an operation may have been applied.
     const limited = withDeadline(this.clock, `the wait for ${what}`, options, promise, (makeError) =>
       makeError(/* maybeApplied */ false),
     );
@@ -332,9 +337,11 @@ export class StoreCluster implements SimulatedCluster {
     const member = this.#addClient(name);
     const calls = new CallObserver(this.#context, member.actor);
 
-    const servers = this.#serverHandles.length;
-    const context = { runtime, network: this.#servers.cluster.network, servers, name: clientName(client) };
-    const machine = new AppMachine(servers + client, context, calls, {
+    // The programs' machines are numbered after the servers'.
+    const serverCount = this.#serverHandles.length;
+    const machineNumber = serverCount + client;
+    const context = { runtime, network: this.#topology.network, servers: serverCount, name: clientName(client) };
+    const machine = new AppMachine(machineNumber, context, calls, {
       run: (process) => {
         // `chaos` aims some faults at the first reads after each start, which `earlyReads` counts.
         program.earlyReads = 0;
@@ -360,42 +367,55 @@ export class StoreCluster implements SimulatedCluster {
    * as a client named "test". Like the test's Clerks, it is on no side of a partition.
    */
   #makeServiceHost(): ServiceHost {
-    const { journal, recorder, sent, onProgramError, onSpawnSends } = this.#context;
     const test = this.#addClient("test");
     const testCalls = new CallObserver(this.#context, test.actor);
     this.#observers.set(test, testCalls);
 
-    // The callback describes the machine that a scope runs on: a program's, or else the test's. `host` is that
-    // machine's node in the simulated network.
-    const serviceHost = new ServiceHost(this.#scopes, journal, ({ clock }) => {
-      const { program, sockets } = this.#bootsByClock.get(clock) ?? { sockets: socketsOf(test.host) };
-      const { name, host, actor } = program ?? test;
-      const calls = program?.calls ?? testCalls;
-      return {
-        host,
-        sockets,
-        fail: (error) => onProgramError(name, error),
-        // Outgoing data is noted to compare two runs: a service's in `sent`, and a spawned program's by `onSpawnSends`.
-        // The test's own data is left out, because it may differ: the test's libraries keep their state, such as a pool
-        // of random bytes, from run to run.
-        note: (data) => (program?.isService ? sent.add(name, data) : program && onSpawnSends(data)),
-        beginRequest: (side, text) => calls.beginRequest(side, text),
-        onRequestData: () => {
-          if (program) this.#moments.requested(program);
-        },
-        // `chunking` splits the TCP data of programs at random. The test's own code is exempt, so it may take each read
-        // for a whole message.
-        chunking: program && forkRandom(this.random, "chunking"),
-        tapTo: (other) => recorder && new TcpRecorder(recorder, actor, actorOf(other)),
-      };
+    const serviceHost = new ServiceHost(this.#scopes, this.#context.journal, ({ clock }) => {
+      const boot = this.#bootsByClock.get(clock);
+      if (boot === undefined) return this.#placeOf(test, testCalls, socketsOf(test.host));
+      return this.#placeOfProgram(boot.program, boot.sockets);
     });
     serviceHost.announce(test);
     return serviceHost;
   }
 
+  /**
+   * Returns the `Place` through which a member's sockets reach the network and report to this run. As it is, it serves
+   * the test's own code, which is spared three things:
+   *
+   * - Its data is not compared between runs, because its libraries keep state, such as a pool of random bytes.
+   * - Its requests do not attract faults.
+   * - Its TCP data is not split at random, so it may take each read for a whole message.
+   */
+  #placeOf({ name, host, actor }: Member, calls: CallObserver, sockets: Sockets): Place {
+    const { recorder, onProgramError } = this.#context;
+    return {
+      host,
+      sockets,
+      fail: (error) => onProgramError(name, error),
+      beginRequest: (side, text) => calls.beginRequest(side, text),
+      tapTo: (other) => recorder && new TcpRecorder(recorder, actor, actorOf(other)),
+      note: () => {},
+      onRequestData: () => {},
+      chunking: undefined,
+    };
+  }
+
+  /** Like `#placeOf`, but a program is spared none of the three. */
+  #placeOfProgram(program: Program, sockets: Sockets): Place {
+    const { sent, onSpawnSends } = this.#context;
+    return {
+      ...this.#placeOf(program, program.calls, sockets),
+      note: program.isService ? (data) => sent.add(program.name, data) : onSpawnSends,
+      onRequestData: () => this.#moments.requested(program),
+      chunking: forkRandom(this.random, "chunking"),
+    };
+  }
+
   #addClient(name: string): Member {
     const client = this.#context.clientNames.push(name) - 1;
-    return { name, actor: clientActor(client), host: this.#servers.cluster.client(client) };
+    return { name, actor: clientActor(client), host: this.#topology.client(client) };
   }
 
   #makeClerk(member: Member, calls: CallObserver, servers: readonly ClientEnd[], runtime: Runtime): Clerk {

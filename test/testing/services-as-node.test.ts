@@ -225,6 +225,13 @@ const PROGRAMS: Record<string, string | Record<string, string>> = {
     console.log((await promisify(nodeCrypto.scrypt)("a", "b", 4, { N: 2 })).toString("hex"));
     nodeCrypto.generateKeyPair("ed25519", (error, publicKey, privateKey) =>
       nodeCrypto.sign(null, data, privateKey, (_, signature) => console.log(nodeCrypto.verify(null, data, publicKey, signature))));`,
+  "the callbacks of dns.lookup": `import dns from "node:dns";
+    dns.lookup("127.0.0.1", (...one) => dns.lookup("127.0.0.1", { all: true }, (...all) => console.log(one, all)));`,
+  "a socket's own address, and a timeout that is taken back": `import net from "node:net"; import { once } from "node:events";
+    const server = net.createServer(); ${SERVE}
+    const socket = net.connect(port, "127.0.0.1"); await once(socket, "connect"); const onTimeout = () => {};
+    console.log(socket.localAddress, socket.setTimeout(9000, onTimeout).listenerCount("timeout"));
+    console.log(socket.setTimeout(0, onTimeout).listenerCount("timeout")); process.exit();`,
   "half-open sockets and backpressure": `import net from "node:net"; import { once } from "node:events"; import { text } from "node:stream/consumers";
     const server = net.createServer({ allowHalfOpen: true }, (socket) => {
       let bytes = 0; socket.on("data", (chunk) => (bytes += chunk.length)).on("end", () => setTimeout(() => socket.end("got " + bytes), 2));

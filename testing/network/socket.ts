@@ -9,6 +9,7 @@ import { isIP, type Socket as NetSocket } from "node:net";
 
 import type { SimulatedSocket } from "../../sim/internal.js";
 import { systemError, type Connection, type Endpoint, type Tap } from "./endpoint.js";
+import { LOOPBACK } from "./names.js";
 import { callingFile, packageOf } from "./refusal.js";
 
 type Callback = (error?: Error | null) => void;
@@ -62,10 +63,12 @@ export function connect(socket: NetSocket, args: readonly unknown[], endpoint: E
   const address = addressIn(args);
   const port = portOf(address, endpoint);
   const name = address.host || "localhost";
-  const { host, sockets } = endpoint.place;
-  const target = endpoint.names.find(name, host);
-  const hasNoServer = target === undefined || (target === host && !endpoint.ports.has(port));
-  if (hasNoServer && DATABASE_DRIVER.test(packageOf(callingFile()) ?? "")) {
+  const { host: ownHost, sockets } = endpoint.place;
+  const target = endpoint.names.find(name, ownHost);
+
+  const isUnknownHost = target === undefined;
+  const isUnusedOwnPort = target === ownHost && !endpoint.ports.has(port);
+  if ((isUnknownHost || isUnusedOwnPort) && DATABASE_DRIVER.test(packageOf(callingFile()) ?? "")) {
     endpoint.refuse(`a database at ${name}:${port}`, "node:net");
   }
 
@@ -95,8 +98,12 @@ export function setIdleTimeout(socket: NetSocket, ms: number, onTimeout: Callbac
   if (socket.destroyed) return socket;
   clearTimeout(idleTimers.get(socket));
   idleTimers.delete(socket);
-  if (ms > 0) idleTimers.set(socket, setTimeout(() => socket.emit("timeout"), ms).unref());
-  if (onTimeout !== undefined) socket[ms > 0 ? "once" : "off"]("timeout", onTimeout);
+  if (ms > 0) {
+    idleTimers.set(socket, setTimeout(() => socket.emit("timeout"), ms).unref());
+    if (onTimeout !== undefined) socket.once("timeout", onTimeout);
+  } else if (onTimeout !== undefined) {
+    socket.off("timeout", onTimeout);
+  }
   return Object.assign(socket, { timeout: ms });
 }
 
@@ -234,8 +241,7 @@ export class SocketDriver implements Connection {
 
   #onConnected(tcp: SimulatedSocket, localPort: number): void {
     const { names, place } = this.#endpoint;
-    // A host that looks up its own address gets the loopback address, which is right only for a local connection.
-    const localAddress = names.addressOf(place.host.name, this.#isLocal(tcp) ? place.host : undefined);
+    const localAddress = this.#isLocal(tcp) ? LOOPBACK : names.addressOf(place.host.name);
     this.#define({
       connecting: false,
       pending: false,
@@ -272,7 +278,8 @@ export class SocketDriver implements Connection {
     // The determinism check compares the noted bytes of two runs.
     this.#endpoint.note(bytes);
     // A socket has a parser for as long as `node:http` uses it, so not after an upgrade.
-    this.#tap?.written(bytes, Boolean(Reflect.get(socket, "parser")));
+    const carriesHttp = Boolean(Reflect.get(socket, "parser"));
+    this.#tap?.written(bytes, carriesHttp);
     if (this.#isClient && bytes.length > 0) this.#endpoint.place.onRequestData();
 
     if (this.#tcp?.write(bytes) === true) {

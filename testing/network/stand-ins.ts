@@ -30,8 +30,7 @@ const RANDOMIZED_CRYPTO_METHODS = /^(generateKey|sign|encrypt|wrapKey|encapsulat
 export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: StandIn<unknown>): StandIns {
   const subtle = Object.getPrototypeOf(crypto.subtle) as object;
   const { WebAssembly } = globalThis as unknown as { WebAssembly: object };
-  const offloadedMethods = (holder: object, names: readonly string[]): Table<unknown> =>
-    Object.fromEntries(names.map((name) => [name, offloadedMethod(holder, name, realWork)]));
+  const blobReaders = threadPoolTable(Blob.prototype, ["arrayBuffer", "bytes", "text"], realWork);
   return new Map<object, Table<never>>([
     [globalThis, { fetch }],
     [net.Socket.prototype, socketTable(current)],
@@ -39,10 +38,14 @@ export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: S
     [http.Server.prototype, HTTP_SERVER_TABLE],
     [http.Agent.prototype, { addRequest: (call: WrappedCall<Agent>) => addRequest(call, current()) }],
     [process.getBuiltinModule("node:tls"), { connect: ({ args }) => connectTls(args) }],
-    [subtle, offloadedMethods(subtle, Object.keys(subtle))],
-    [Blob.prototype, { ...offloadedMethods(Blob.prototype, ["arrayBuffer", "bytes", "text"]), stream: blobStream }],
-    [WebAssembly, offloadedMethods(WebAssembly, ["compile", "instantiate"])],
+    [subtle, threadPoolTable(subtle, Object.keys(subtle), realWork)],
+    [Blob.prototype, { ...blobReaders, stream: blobStream }],
+    [WebAssembly, threadPoolTable(WebAssembly, ["compile", "instantiate"], realWork)],
   ]);
+}
+
+function threadPoolTable(holder: object, names: readonly string[], realWork: RealWork): Table<unknown> {
+  return Object.fromEntries(names.map((name) => [name, offloadedMethod(holder, name, realWork)]));
 }
 
 /**
@@ -52,9 +55,11 @@ export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: S
  */
 function offloadedMethod(holder: object, name: string, realWork: RealWork): StandIn<unknown> {
   return ({ self, args, proceed }) => {
-    if (runningScopes() === null) return proceed();
+    const isOutsideSimulation = runningScopes() === null;
+    if (isOutsideSimulation) return proceed();
+
     const copies = args.map(copyOf);
-    // `realWork` calls `start` outside the simulation, so this second call of the method reaches the real function.
+    // `start` calls the same method again. It does so outside the simulation, where the real function runs.
     const start = (): Promise<unknown> => Reflect.apply(Reflect.get(holder, name), self, copies);
     return RANDOMIZED_CRYPTO_METHODS.test(name) ? realWork.runRepeatably(name, start) : realWork.run(start);
   };
@@ -127,7 +132,9 @@ export function ownGlobalAgent(
   endpoint: Endpoint,
   module: Pick<typeof http, "globalAgent" | "Agent">,
 ): { globalAgent: http.Agent } {
-  return getOrMake(endpoint.globalAgents, module.globalAgent, () => ({ globalAgent: new module.Agent(GLOBAL_AGENT) }));
+  // The real agent only serves as the key that tells the two modules apart.
+  const realAgent = module.globalAgent;
+  return getOrMake(endpoint.globalAgents, realAgent, () => ({ globalAgent: new module.Agent(GLOBAL_AGENT) }));
 }
 
 /** Stands in for `Agent.addRequest`, through which outgoing HTTP requests pass. */
@@ -145,9 +152,10 @@ function addRequest({ self, args, proceed }: WrappedCall<Agent>, endpoint: Endpo
     } else if (event === "close") {
       end("info", "closed early");
     } else if (event === "error") {
-      // A request without a connection has certainly had no effect.
       const code = typeof detail.code === "string" ? detail.code : detail.name;
-      end(/^(connect|getaddrinfo)$/.test(detail.syscall ?? "") ? "fail" : "info", code);
+      // A request without a connection has certainly had no effect.
+      const neverConnected = detail.syscall === "connect" || detail.syscall === "getaddrinfo";
+      end(neverConnected ? "fail" : "info", code);
     }
   });
   return proceed();

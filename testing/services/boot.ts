@@ -53,6 +53,10 @@ export class Boot implements ScopeProgram {
   readonly #scope: Scope;
   readonly #process: ProgramProcess;
   readonly #loader: Loader;
+  readonly #builtinContext: BuiltinContext;
+  /** This boot's own versions of the built-in modules and of kvraft's, by id. Each is built at its first import. */
+  readonly #views = new Map<string, unknown>();
+  #files: Files | undefined;
   /** The timers, sockets and other handles that keep the program's event loop from ending. */
   readonly #handles = new Set<object>();
   readonly #cleanUps: (() => void)[] = [];
@@ -73,11 +77,7 @@ export class Boot implements ScopeProgram {
     this.#scope = scopes.current;
     this.#scope.program = this;
 
-    // A view is this boot's own version of a built-in module or of a module of kvraft. `provide` builds each view at
-    // its first import, by which time `builtins` below exists.
-    const views = new Map<string, unknown>();
-    const provide = (id: string): unknown => getOrMake(views, id, () => this.#viewOf(id, builtins));
-
+    const provide = (id: string): unknown => this.#provide(id);
     const processContext: ProcessContext = {
       ...spec,
       pid,
@@ -93,16 +93,19 @@ export class Boot implements ScopeProgram {
     this.#process = makeProcess(processContext);
     const console = makeConsole(this.#process);
 
-    let files: Files | undefined;
-    this.#cleanUps.push(() => files?.close());
-    const builtins: BuiltinContext = {
+    this.#cleanUps.push(() => this.#files?.close());
+    this.#builtinContext = {
       name: spec.name,
       endpoint,
       realWork,
       process: this.#process,
       console,
       provide,
-      files: () => (files ??= new Files(endpoint, processContext.print, (text) => this.#warn(`${spec.name} ${text}`))),
+      files: () => {
+        const warn = (text: string): void => this.#warn(`${spec.name} ${text}`);
+        this.#files ??= new Files(endpoint, processContext.print, warn);
+        return this.#files;
+      },
       onHook: (refusal) => {
         this.#ignoredHook = refusal;
         this.#warn(refusal.message);
@@ -118,13 +121,20 @@ export class Boot implements ScopeProgram {
   start(): void {
     const onEvaluated = (): void => void (this.#isEvaluating = false);
     this.#checkLoopSoon();
-    let waiting: Promise<unknown> | undefined;
+
+    let topLevelAwait: Promise<unknown> | undefined;
     try {
-      waiting = this.#loader.start();
-    } finally {
-      if (waiting === undefined) onEvaluated();
+      topLevelAwait = this.#loader.start();
+    } catch (error) {
+      onEvaluated();
+      throw error;
     }
-    waiting?.finally(onEvaluated).catch((error: unknown) => this.onUncaught(error));
+
+    if (topLevelAwait === undefined) {
+      onEvaluated();
+    } else {
+      topLevelAwait.finally(onEvaluated).catch((error: unknown) => this.onUncaught(error));
+    }
   }
 
   /** Returns false if the program has no listener for the signal. A paused program gets it when it resumes. */
@@ -152,17 +162,28 @@ export class Boot implements ScopeProgram {
     // The simulator throws an "unwinding" error only to stop the program's code, after it has dealt with the cause.
     if (isUnwinding(error) || !this.#scope.isAlive()) return;
 
-    const origin = promise === undefined ? "uncaughtException" : "unhandledRejection";
     try {
-      const refusal = this.#refusalBehind(error);
-      if (promise !== undefined && this.#process.emit("unhandledRejection", error, promise)) return;
-      this.#process.emit("uncaughtExceptionMonitor", error, origin);
-      // A refusal (a NOT_SIMULATED error) means that the simulation cannot judge the program, so no listener may hide
-      // it.
-      if (refusal || !this.#process.emit("uncaughtException", error, origin)) this.#fail(refusal ?? error);
+      this.#emitUncaught(error, promise);
     } catch (thrown) {
       if (!isUnwinding(thrown)) this.#fail(thrown);
     }
+  }
+
+  /** Offers an error to the program's listeners, in Node's order. If there is none, the test fails. */
+  #emitUncaught(error: unknown, promise: unknown): void {
+    const refusal = this.#refusalBehind(error);
+    if (promise !== undefined) {
+      const hasRejectionListener = this.#process.emit("unhandledRejection", error, promise);
+      if (hasRejectionListener) return;
+    }
+
+    const origin = promise === undefined ? "uncaughtException" : "unhandledRejection";
+    this.#process.emit("uncaughtExceptionMonitor", error, origin);
+    // A refusal (a NOT_SIMULATED error) means that the simulation cannot judge the program, so no listener may hide it.
+    if (refusal !== undefined) return this.#fail(refusal);
+
+    const hasListener = this.#process.emit("uncaughtException", error, origin);
+    if (!hasListener) this.#fail(error);
   }
 
   /** If an error is due to something that the simulator does not support, returns the error that says so. */
@@ -185,8 +206,12 @@ export class Boot implements ScopeProgram {
     this.#context.endpoint.place.fail(error);
   }
 
-  #viewOf(id: string, builtins: BuiltinContext): unknown {
-    if (id.startsWith("node:")) return builtinView(id, builtins);
+  #provide(id: string): unknown {
+    return getOrMake(this.#views, id, () => this.#buildView(id));
+  }
+
+  #buildView(id: string): unknown {
+    if (id.startsWith("node:")) return builtinView(id, this.#builtinContext);
     const view = kvraftView(id, this.#context.endpoint, this.#context.store);
     if (view === undefined) throw notSimulated(id, id);
     return view;
@@ -225,18 +250,20 @@ export class Boot implements ScopeProgram {
    */
   #checkLoopSoon(): void {
     if (this.#isIdleCheckPending || this.#handles.size > 0) return;
-    this.#isIdleCheckPending = true;
     this.#whenIdle(() => {
       this.#process.emit("beforeExit", Number(this.#process.exitCode ?? 0));
 
       // A listener may have started new work, so check a second time.
-      this.#isIdleCheckPending = true;
-      this.#whenIdle(() => this.#exit(this.#process.exitCode ?? (this.#isEvaluating ? UNSETTLED_AWAIT : 0)));
+      this.#whenIdle(() => {
+        const defaultCode = this.#isEvaluating ? UNSETTLED_AWAIT : 0;
+        this.#exit(this.#process.exitCode ?? defaultCode);
+      });
     });
   }
 
-  /** Finishes the pending check in a later event: calls `act` if no handle keeps the program alive then. */
+  /** Calls `act` in a later event, if no handle keeps the program alive then. */
   #whenIdle(act: () => void): void {
+    this.#isIdleCheckPending = true;
     this.#scope.clock.setTimeout(() => {
       this.#isIdleCheckPending = false;
       if (this.#handles.size === 0) act();

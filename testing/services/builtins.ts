@@ -3,7 +3,7 @@
 // refused.
 //
 // `refusingView(endpoint, id, real, own, allowed)` from view.ts builds most views. It copies the module `real`, and
-// replaces the members that `own` has. Each remaining function fails the seed when it is called, unless its name
+// replaces the members that `own` has. Each remaining function fails the test when it is called, unless its name
 // matches the pattern `allowed`.
 
 import { EventEmitter } from "node:events";
@@ -21,22 +21,19 @@ import {
 } from "../network/index.js";
 import { cryptoView } from "./crypto.js";
 import type { Files } from "./files.js";
+import { moduleView, type ModuleContext } from "./node-module.js";
 import { realProcess } from "./resolve.js";
 import { constant, deferred, promised, refusingView, viewOf, type Callable, type View } from "./view.js";
 import { zlibView } from "./zlib.js";
 
 /** What the views need of their boot. */
-export interface BuiltinContext {
+export interface BuiltinContext extends ModuleContext {
   readonly name: string;
-  readonly endpoint: Endpoint;
   readonly realWork: RealWork;
   readonly process: { readonly argv: readonly string[]; readonly env: NodeJS.ProcessEnv };
   readonly console: object;
   files(): Files;
   provide(id: string): unknown;
-  createRequire(file: string | URL): unknown;
-  /** Reports that the program has replaced a function of Node's loader, which has no effect. */
-  onHook(refusal: Error): void;
   /** Registers what to do at the end of the boot. */
   onEnd(cleanUp: () => void): void;
 }
@@ -57,10 +54,6 @@ const LOAD_ONLY_MODULES: Readonly<Record<string, RegExp>> = {
 
 /** The home folder of a service whose environment names none. Debian gives it to users that have no home. */
 const NO_HOME = "/nonexistent";
-const HARMLESS_IN_MODULE = /^(isBuiltin|findSourceMap|SourceMap|wrap|_nodeModulePaths)$/;
-const HOOK_ADVICE =
-  "for aliases or a compiler, run your build so that its output needs no hook; " +
-  "for a tracing agent, turn it off, or replace its package with a fake through the option modules of run";
 
 const nothing = (): void => {};
 const real = (name: string): View => realProcess.getBuiltinModule(name) as View;
@@ -72,43 +65,15 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
   "fs/promises": ({ files }) => files().promises,
   crypto: ({ realWork }) => cryptoView(realWork),
   zlib: ({ realWork }) => zlibView(realWork),
-  util: ({ process }) => {
-    const parseArgs = (config?: object): unknown =>
-      (real("util")["parseArgs"] as Callable)({ args: process.argv.slice(2), ...config });
-    return viewOf(real("util"), { parseArgs });
-  },
+  util: utilView,
   net: () => viewOf(real("net")),
   http: ({ endpoint }) => httpView(endpoint, "http", {}),
-  https: ({ endpoint }) => httpView(endpoint, "https", secureServers("http", "request")),
-  tls: ({ endpoint }) => {
-    // Some libraries wrap a stream in memory as they load, which does no I/O.
-    const TLSSocket = new Proxy(real("tls")["TLSSocket"] as Callable, {
-      construct: (target, args: unknown[], newTarget) => {
-        if (!(args[0] instanceof PassThrough)) endpoint.refuse("TLSSocket of node:tls", "node:tls");
-        return Reflect.construct(target, args, newTarget) as object;
-      },
-    });
-    const own = { ...secureServers("net", "secureConnection"), TLSSocket, createSecureContext: () => ({}) };
-    return refusingView(endpoint, "node:tls", real("tls"), own, /* allowed */ /^(connect|checkServerIdentity|get\w+)$/);
-  },
+  https: ({ endpoint }) =>
+    httpView(endpoint, "https", secureServers({ plainModule: "http", callbackEvent: "request" })),
+  tls: tlsView,
   dns: dnsView,
   "dns/promises": ({ provide }) => (provide("node:dns") as View)["promises"],
-  os: ({ name, endpoint, process }) => {
-    const homedir = (): string => process.env["HOME"] ?? process.env["USERPROFILE"] ?? NO_HOME;
-    const userInfo: Callable = (options) => ({
-      ...((real("os")["userInfo"] as Callable)(options) as object),
-      homedir: homedir(),
-    });
-    const own = { ...frozenReadings("os", ["cpus", "freemem", "loadavg", "uptime"]), networkInterfaces: () => ({}) };
-    return refusingView(
-      endpoint,
-      "node:os",
-      real("os"),
-      { ...own, homedir, userInfo, hostname: () => name },
-      // All other functions are allowed, except `setPriority`.
-      /^(?!setPriority)/,
-    );
-  },
+  os: osView,
   v8: ({ endpoint }) => {
     const own = frozenReadings("v8", ["getHeapStatistics", "getHeapSpaceStatistics", "getHeapCodeStatistics"]);
     // The pattern allows `serialize`, `deserialize`, and classes such as `Serializer`.
@@ -120,6 +85,8 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
   module: moduleView,
   worker_threads: ({ endpoint }) => {
     const own = { isMainThread: true, threadId: 0, parentPort: null, workerData: null };
+    // The pattern allows the functions that need no other thread, such as `markAsUntransferable` and
+    // `getEnvironmentData`.
     return refusingView(endpoint, "node:worker_threads", real("worker_threads"), own, /^(markAs|isMarked|get)/);
   },
   cluster: ({ endpoint }) => {
@@ -144,49 +111,27 @@ function frozenReadings(module: string, names: readonly string[]): View {
   return Object.fromEntries(names.map((name) => [name, constant(name, real(module)[name] as Callable)]));
 }
 
-/**
- * Builds the view of `node:module`. The boot's loader (loader.ts) calls no hooks, so each way to install one is
- * reported:
- *
- * - A patch of `Module.prototype` throws.
- * - A call of `register` or `registerHooks` fails the seed.
- * - A patch of `_load` or `_resolveFilename` has no effect, and causes a warning.
- */
-function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
-  const refusalOf = (name: string): Error =>
-    notSimulated(`the hook ${name} of node:module`, "node:module", HOOK_ADVICE);
-  const refusePatch = (_: object, name: string | symbol): never => {
-    throw refusalOf(`prototype.${String(name)}`);
+function utilView({ process }: BuiltinContext): View {
+  const parseArgs = (config?: object): unknown =>
+    (real("util")["parseArgs"] as Callable)({ args: process.argv.slice(2), ...config });
+  return viewOf(real("util"), { parseArgs });
+}
+
+function osView({ name, endpoint, process }: BuiltinContext): View {
+  const homedir = (): string => process.env["HOME"] ?? process.env["USERPROFILE"] ?? NO_HOME;
+  const userInfo: Callable = (options) => ({
+    ...((real("os")["userInfo"] as Callable)(options) as object),
+    homedir: homedir(),
+  });
+  const own = {
+    ...frozenReadings("os", ["cpus", "freemem", "loadavg", "uptime"]),
+    networkInterfaces: () => ({}),
+    homedir,
+    userInfo,
+    hostname: () => name,
   };
-
-  // `Module.prototype` has a working `require`, and accepts no patches.
-  function require(this: { filename?: string } | undefined, specifier: string): unknown {
-    // This is the test's `process`. Every boot has the same working directory.
-    return (createRequire(this?.filename ?? `${process.cwd()}/`) as Callable)(specifier);
-  }
-  const prototypeMethods = refusingView(endpoint, "node:module", real("module")["prototype"] as object, { require });
-  const prototype = new Proxy(prototypeMethods, { defineProperty: refusePatch });
-
-  // `members` holds the module's exports, and `view` watches them for patches.
-  const own: View = { createRequire, prototype, enableCompileCache: () => ({}), syncBuiltinESMExports: nothing };
-  for (const name of ["register", "registerHooks"].filter((each) => each in real("module"))) {
-    own[name] = () => endpoint.refuse(`${name} of node:module`, "node:module", HOOK_ADVICE);
-  }
-  const members = refusingView(endpoint, "node:module", { ...real("module") }, own, HARMLESS_IN_MODULE);
-  const view = new Proxy(members, {
-    defineProperty: (_, name, descriptor) => {
-      if (name === "_load" || name === "_resolveFilename") onHook(refusalOf(name));
-      return Reflect.defineProperty(members, name, descriptor);
-    },
-  });
-
-  // The export `Module` offers the same members again. It reads from and writes to the view, so that a patch such as
-  // `Module._load = ...` does not reach the loader of the test's process.
-  members["Module"] = new Proxy(members["Module"] as Callable, {
-    get: (target, name) => Reflect.get(name in members ? members : target, name),
-    set: (_, name, value) => Reflect.set(view, name, value),
-  });
-  return view;
+  // All other functions are allowed, except `setPriority`.
+  return refusingView(endpoint, "node:os", real("os"), own, /^(?!setPriority)/);
 }
 
 function httpView(endpoint: Endpoint, name: string, own: View): View {
@@ -201,15 +146,35 @@ function httpView(endpoint: Endpoint, name: string, own: View): View {
   });
 }
 
-/** TLS is plain text, so a secure server is a plain one that ignores its certificate. */
-function secureServers(plainModule: "http" | "net", event: string): View {
+function tlsView({ endpoint }: BuiltinContext): View {
+  // The real `TLSSocket` is refused, except around a `PassThrough`. Some libraries construct such a socket as they
+  // load, and it does no I/O.
+  const TLSSocket = new Proxy(real("tls")["TLSSocket"] as Callable, {
+    construct: (target, args: unknown[], newTarget) => {
+      if (!(args[0] instanceof PassThrough)) endpoint.refuse("TLSSocket of node:tls", "node:tls");
+      return Reflect.construct(target, args, newTarget) as object;
+    },
+  });
+  const servers = secureServers({ plainModule: "net", callbackEvent: "secureConnection" });
+  const own = { ...servers, TLSSocket, createSecureContext: () => ({}) };
+  return refusingView(endpoint, "node:tls", real("tls"), own, /* allowed */ /^(connect|checkServerIdentity|get\w+)$/);
+}
+
+/**
+ * Returns `createServer` and `Server` for `node:https` or `node:tls`. Simulated TLS is plain text, so a secure server
+ * is one of `plainModule` that ignores its certificate. The callback of `createServer` listens for `callbackEvent`.
+ */
+function secureServers({ plainModule, callbackEvent }: { plainModule: "http" | "net"; callbackEvent: string }): View {
   const Server = real(plainModule)["Server"] as typeof net.Server;
   const createServer = function (...args: unknown[]): net.Server {
     const server = new Server(args.find((each) => typeof each === "object") as object);
+    // There is no handshake, so each connection is secure at once. Both kinds of servers announce that.
     server.prependListener("connection", (socket) => Object.assign(socket, { encrypted: true }));
     server.on("connection", (socket) => server.emit("secureConnection", socket));
-    const listener = callbackIn(args);
-    return Object.assign(listener === undefined ? server : server.on(event, listener), { setSecureContext: nothing });
+
+    const callback = callbackIn(args);
+    if (callback !== undefined) server.on(callbackEvent, callback);
+    return Object.assign(server, { setSecureContext: nothing });
   };
   return { createServer, Server: createServer };
 }
@@ -231,12 +196,18 @@ function dnsView({ endpoint }: BuiltinContext): View {
   const ownPromises = { ...settings, lookup: promised(lookup), resolve4: promised(resolve4) };
   const own = {
     ...settings,
-    // The callback gets `(error, addresses)` with the option `all`, and otherwise `(error, address, family)`.
-    lookup: deferred(lookup, (found) => (Array.isArray(found) ? [found] : Object.values(found as object))),
+    lookup: deferred(lookup, lookupCallbackArguments),
     resolve4: deferred(resolve4),
     promises: refusingView(endpoint, "node:dns/promises", real("dns/promises"), ownPromises, /^get/),
   };
   return refusingView(endpoint, "node:dns", real("dns"), own, /^get/);
+}
+
+/** The callback of `dns.lookup` gets `(error, addresses)` with the option `all`, or else `(error, address, family)`. */
+function lookupCallbackArguments(found: unknown): unknown[] {
+  if (Array.isArray(found)) return [found];
+  const { address, family } = found as { address: string; family: number };
+  return [address, family];
 }
 
 /** A simulated event loop is never late, and its garbage collections are not those of the test's process. */

@@ -49,9 +49,8 @@ interface Hop {
  */
 export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: readonly unknown[]): Promise<Response> {
   const [input, init] = args as [string | URL | Request, RequestInit | undefined];
-  // The signal of `init` overrides that of a Request, and `signal: null` removes it. This file handles aborts itself,
-  // so the new Request gets no signal.
-  const signal = (init?.signal === undefined ? (input as Partial<Request>).signal : init.signal) ?? undefined;
+  // This file handles aborts itself, so the new Request gets no signal.
+  const signal = signalOf(input, init);
   const request = new Request(input, withoutSignal(init));
   const ownHeaders = new Headers(request.headers);
   // `bodyOf` may change the content type in `ownHeaders`, to give a form a seeded boundary.
@@ -79,6 +78,13 @@ export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: re
     if (redirects === MAX_REDIRECTS) throw failed(new Error("redirect count exceeded"));
     hop = redirected(hop, status, headers.location);
   }
+}
+
+/** The signal of `init` overrides that of a Request, and `signal: null` removes it. */
+function signalOf(input: string | URL | Request, init: RequestInit | undefined): AbortSignal | undefined {
+  if (init?.signal === null) return undefined;
+  if (init?.signal !== undefined) return init.signal;
+  return (input as Partial<Request>).signal ?? undefined;
 }
 
 /** Gives a response what its constructor cannot: a URL, a type and immutable headers. */
@@ -159,8 +165,17 @@ function send(
 
     // An error before the response rejects the fetch. A later one fails the response's body.
     let reply: http.IncomingMessage | undefined;
-    request.on("response", (incoming) => resolve((reply = incoming)));
-    request.on("error", (cause) => (reply ? reply.destroy(cause) : reject(failed(asUndiciError(cause)))));
+    request.on("response", (incoming) => {
+      reply = incoming;
+      resolve(incoming);
+    });
+    request.on("error", (cause) => {
+      if (reply === undefined) {
+        reject(failed(asUndiciError(cause)));
+      } else {
+        reply.destroy(cause);
+      }
+    });
     request.on("close", () => signal?.removeEventListener("abort", abort));
 
     if (body === null || Buffer.isBuffer(body)) {

@@ -63,20 +63,22 @@ export class Files {
     this.#warn = warn;
     this.#print = print;
 
-    // Derive the three forms of each call, such as `statSync`, `stat` and `promises.stat`. Only `promises.open` is
-    // written separately, because it returns a file handle instead of a descriptor.
     const calls = this.#syncCalls();
+    // `promises.open` returns a file handle instead of a descriptor, so it cannot be derived.
+    const openHandle: Callable = (...args) => this.#handleOf(calls["open"]?.(...args));
+    const promiseFunctions: View = { open: promised(openHandle) };
+
+    // Derive the three forms of each call, such as `statSync`, `stat` and `promises.stat`.
     const functions: View = {};
-    const promiseFunctions: View = { open: promised((...args) => this.#handleOf(calls["open"]?.(...args))) };
     for (const [name, call] of Object.entries(calls)) {
       functions[`${name}Sync`] = call;
       functions[name] = /^(read|write)$/.test(name) ? withBuffer(name, call) : deferred(call);
-      if (name in fs.promises) promiseFunctions[name] ??= promised(call);
+      if (name in fs.promises && name !== "open") promiseFunctions[name] = promised(call);
     }
     // Node also offers `fs.realpath.native`.
     Object.assign(functions["realpath"] as object, { native: functions["realpath"] });
 
-    // Every other function fails the seed when it is called, unless it is `UNCHANGED_FUNCTIONS`.
+    // A call of any other function fails the test, except for `UNCHANGED_FUNCTIONS`.
     this.promises = refusingView(endpoint, "node:fs/promises", fs.promises, promiseFunctions);
     this.view = refusingView(
       endpoint,
@@ -121,12 +123,13 @@ export class Files {
     };
     const writeFile: Callable = (target, data) => void write(target, data);
 
+    const callsByPath: Record<string, Callable> = {};
+    for (const name of READS_BY_PATH) callsByPath[name] = cachingSystemFiles(name, realSync(name));
+    for (const name of WRITES_BY_PATH) callsByPath[name] = (path) => this.#refuseWrite(path, name);
+    for (const name of WRITES_TO_SECOND_PATH) callsByPath[name] = (_, path) => this.#refuseWrite(path, name);
+
     return {
-      ...Object.fromEntries(READS_BY_PATH.map((name) => [name, cachingSystemFiles(name, realSync(name))])),
-      ...Object.fromEntries(WRITES_BY_PATH.map((name) => [name, (path: unknown) => this.#refuseWrite(path, name)])),
-      ...Object.fromEntries(
-        WRITES_TO_SECOND_PATH.map((name) => [name, (_: unknown, path: unknown) => this.#refuseWrite(path, name)]),
-      ),
+      ...callsByPath,
       open: (path, flags) => {
         if (!READING_FLAGS.has(flags)) this.#refuseWrite(path);
         const descriptor = fs.openSync(path as string, "r");
@@ -167,19 +170,20 @@ export class Files {
     throw systemError(syscall, "EROFS", path, { path, cause });
   }
 
-  /** Node's streams can work on another `fs`. Libraries call their constructors as functions too. */
+  /** Returns `ReadStream`, `WriteStream` and their `create` functions. They build Node's own streams on this view. */
   #streams(): View {
+    // The option `fs` makes a stream call these functions instead of the real ones.
+    const onThisView = (given: unknown): object => {
+      const options = typeof given === "string" ? { encoding: given } : (given as object);
+      const { open, read, write, close } = this.view;
+      return { ...options, fs: { open, read, write, close } };
+    };
+
     const streams: View = {};
     for (const name of ["ReadStream", "WriteStream"] as const) {
-      const optionsOf = (given: unknown): object => {
-        const { open, read, write, close } = this.view;
-        return {
-          ...(typeof given === "string" ? { encoding: given } : (given as object)),
-          fs: { open, read, write, close },
-        };
-      };
+      // This is no class, because libraries also inherit in the old way, with `fs.ReadStream.apply(this, args)`.
       const Stream = function (this: unknown, path: unknown, options: unknown): unknown {
-        return Reflect.apply(fs[name], this, [path, optionsOf(options)]);
+        return Reflect.apply(fs[name], this, [path, onThisView(options)]);
       };
       Stream.prototype = fs[name].prototype;
       streams[name] = Stream;

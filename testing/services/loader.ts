@@ -8,7 +8,7 @@
 //
 // `scope` holds the service's globals and a getter for each import. Loading then has two phases, as in Node. Linking
 // runs the generator's first step for a module and all that it imports. Evaluation runs the second steps, imports
-// first.
+// first (module-graph.ts).
 //
 // A module's id is the path of its file, or a name such as "node:fs". A fake is the test's replacement for a module:
 // either an object with the exports, or the path of another file.
@@ -17,13 +17,13 @@ import { dirname } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { getOrMake } from "../../runtime/index.js";
-import { compile, isDeclaredModule, isDeclaredScript, SETTERS, type ModuleBody } from "./compile.js";
+import { compile, isDeclaredModule, isDeclaredScript, type ModuleBody } from "./compile.js";
 import { checkImports, followsNodeRules, importableNames, neededBindings } from "./import-checks.js";
+import { evaluate, getterOf, namespaceOf, type Getter, type Instance } from "./module-graph.js";
 import type { Binding, ModuleSyntax } from "./module-syntax.js";
 import { builtinId, isFile, resolveId, resolverOf, type Loading } from "./resolve.js";
 import { TYPESCRIPT } from "./tsconfig.js";
-
-type Getter = () => unknown;
+import { unbindImportedFunctions } from "./unbind-imports.js";
 
 export interface LoaderOptions {
   readonly entry: string;
@@ -49,31 +49,6 @@ interface CommonJsModule {
   require?: (specifier: string) => unknown;
 }
 
-/** A module as `import` sees it. */
-interface Instance {
-  readonly id: string;
-  /** The query and fragment of its URL. Each gives an ES module another instance. */
-  readonly suffix: string;
-  /** Undefined unless it is an ES module. */
-  readonly syntax: ModuleSyntax | undefined;
-  /** Reads each export that the module defines itself. */
-  readonly getters: Map<string, Getter>;
-  readonly namespace: object;
-  /** The modules that it imports, by specifier. */
-  readonly requested: Map<string, Instance>;
-  /** Evaluates its own code. */
-  run(): Promise<unknown> | undefined;
-  /**
-   * "linked" means that none of its code has run yet. "evaluated" means that `#evaluate` has returned, but the module
-   * may still be `waiting`. An object holds the error that its evaluation has thrown.
-   */
-  state: "linked" | "evaluating" | "evaluated" | { readonly error: unknown };
-  /** Set while it, or a module that it imports, waits at a top-level `await`. */
-  waiting?: Promise<unknown> | undefined;
-  /** Whether the namespace has all its names. */
-  isComplete?: boolean;
-}
-
 export class Loader {
   readonly #options: LoaderOptions;
   /** This is `require.cache`. */
@@ -95,10 +70,10 @@ export class Loader {
     const entry = this.#link(this.#options.entry);
     const isTypeScriptAsCommonJs = TYPESCRIPT.test(entry.id) && entry.syntax === undefined;
     const fakes = isTypeScriptAsCommonJs ? this.#linkAwaitingFakes() : [];
-    if (this.#lastAsyncLink === undefined) return this.#evaluate(entry);
+    if (this.#lastAsyncLink === undefined) return evaluate(entry);
     return this.#lastAsyncLink.then(async () => {
-      for (const fake of fakes) await this.#evaluate(fake);
-      return this.#evaluate(entry);
+      for (const fake of fakes) await evaluate(fake);
+      return evaluate(entry);
     });
   }
 
@@ -113,6 +88,16 @@ export class Loader {
 
   #isFakeFile(id: string): boolean {
     return [...this.#options.fakes.values()].includes(id);
+  }
+
+  #isReplacedByObject(id: string): boolean {
+    const fake = this.#options.fakes.get(id);
+    return fake !== undefined && typeof fake !== "string";
+  }
+
+  /** Whether a module comes from its file, and not from the simulator or the test. */
+  #comesFromFile(id: string): boolean {
+    return isFile(id) && !this.#isReplacedByObject(id);
   }
 
   /**
@@ -130,7 +115,9 @@ export class Loader {
     const require = (specifier: string): unknown => {
       const id = this.#resolve(specifier, file, "require");
       const exports = this.#require(id, file);
-      return TYPESCRIPT.test(file) && !this.#comesFromFile(id) ? withEsModuleMark(exports) : exports;
+      // In TypeScript, this call may be a compiled `import`, which must find the default export of a fake.
+      const mayImportFake = TYPESCRIPT.test(file) && !this.#comesFromFile(id);
+      return mayImportFake ? withEsModuleMark(exports) : exports;
     };
     const resolve = (specifier: string, options?: NodeJS.RequireResolveOptions): string =>
       resolverOf(file)(specifier, options);
@@ -155,8 +142,7 @@ export class Loader {
   // ---- CommonJS -----------------------------------------------------------------------------------------------------
 
   #require(id: string, parent?: string): unknown {
-    const fake = this.#options.fakes.get(id);
-    if (typeof fake === "object" || typeof fake === "function") return fake;
+    if (this.#isReplacedByObject(id)) return this.#options.fakes.get(id);
     if (!isFile(id)) return this.#options.provide(id.startsWith("kvraft") ? id : builtinId(id));
     const cached = this.#cache[id];
     if (cached !== undefined) return cached.exports;
@@ -190,14 +176,14 @@ export class Loader {
 
   #requireEsModule(id: string): unknown {
     const instance = this.#link(id);
-    if (this.#evaluate(instance) !== undefined) {
+    if (evaluate(instance) !== undefined) {
       const error = new Error(`${id} waits at a top-level await, so it cannot be required; use import()`);
       throw Object.assign(error, { code: "ERR_REQUIRE_ASYNC_MODULE" });
     }
 
     // These are Node's rules. An export named "module.exports" replaces the namespace. Otherwise a module with a
     // default export gets the mark `__esModule`, by which compiled imports find that export.
-    const namespace = this.#namespaceOf(instance);
+    const namespace = namespaceOf(instance);
     if ("module.exports" in namespace) return namespace["module.exports"];
     if (!("default" in namespace) || "__esModule" in namespace) return namespace;
     return Object.create(null, { ...Object.getOwnPropertyDescriptors(namespace), __esModule: { value: true } });
@@ -211,8 +197,8 @@ export class Loader {
       await new Promise((resolve) => setImmediate(resolve));
       const instance = this.#linkImport(String(specifier), file);
       await this.#lastAsyncLink;
-      await this.#evaluate(instance);
-      return this.#namespaceOf(instance);
+      await evaluate(instance);
+      return namespaceOf(instance);
     };
     let meta: object | undefined;
     return Object.defineProperty(importer, "meta", { get: () => (meta ??= this.#metaOf(file, suffix)) });
@@ -230,13 +216,23 @@ export class Loader {
 
   #linkImport(specifier: string, importer: string): Instance {
     const id = this.#resolve(specifier, importer, "import");
-    const [, suffix = ""] = /^(?:[./]|file:)[^?#]*(.*)/.exec(specifier) ?? [];
+    return this.#link(id, urlSuffixOf(specifier), this.#copiesExports(id, importer));
+  }
 
-    // A CommonJS file can be imported in Node's way (`#copyCommonJs`) or in a bundler's (`#wrapCommonJs`). Node's way
-    // applies if the file is JavaScript, is no fake and no ES module, and its importer is held to Node's rules.
-    const mayBeCommonJs = this.#comesFromFile(id) && !TYPESCRIPT.test(id) && !this.#instances.get(id)?.syntax;
-    const copiesExports = mayBeCommonJs && followsNodeRules(importer) && !this.#isFakeFile(id) && !compile(id).syntax;
-    return this.#link(id, suffix, copiesExports);
+  /**
+   * A CommonJS module can be imported in Node's way (`#copyCommonJs`) or in a bundler's (`#wrapCommonJs`). Returns true
+   * for Node's way.
+   */
+  #copiesExports(id: string, importer: string): boolean {
+    if (!this.#comesFromFile(id) || this.#isFakeFile(id)) return false;
+    if (TYPESCRIPT.test(id) || !followsNodeRules(importer)) return false;
+    return !this.#isEsModule(id);
+  }
+
+  #isEsModule(file: string): boolean {
+    // Ask a linked instance first, because `compile` may read the file again.
+    const syntax = this.#instances.get(file)?.syntax ?? compile(file).syntax;
+    return syntax !== undefined;
   }
 
   /** Creates the instances of a module and of all that it imports. No code of theirs runs yet. */
@@ -245,8 +241,7 @@ export class Loader {
     const known = this.#instances.get(key);
     if (known !== undefined) return known;
 
-    const comesFromFile = this.#comesFromFile(id);
-    const compiled = comesFromFile ? compile(id) : undefined;
+    const compiled = this.#comesFromFile(id) ? compile(id) : undefined;
     const instance: Instance = {
       id,
       suffix,
@@ -268,12 +263,6 @@ export class Loader {
     return instance;
   }
 
-  /** Whether a module comes from its file, and not from the simulator or the test. */
-  #comesFromFile(id: string): boolean {
-    // The second condition holds if there is no fake, or if the fake is a path.
-    return isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
-  }
-
   /** Imports a CommonJS module as Node does: after it has run, the exports that its source shows are copied once. */
   #copyCommonJs({ id, getters }: Instance): undefined {
     const exports = this.#require(id);
@@ -290,34 +279,25 @@ export class Loader {
     getters.set("default", () => exports);
   }
 
-  /**
-   * Imports a CommonJS module as a bundler does: each access reads the export's current value. A fake or a TypeScript
-   * file may have a default export of its own.
-   */
+  /** Imports a CommonJS module as a bundler does: each access reads the export's current value. */
   #wrapCommonJs({ id, getters }: Instance): undefined {
     const exports = this.#require(id);
     const holder = Object(exports) as Record<string, unknown>;
-    const mayHaveDefault = !this.#comesFromFile(id) || (id.endsWith(".ts") && "__esModule" in holder);
     const names = Object.getOwnPropertyNames(holder);
     for (const name of names) if (name !== "prototype") getters.set(name, () => holder[name]);
-    if (!mayHaveDefault || !getters.has("default")) getters.set("default", () => exports);
+
+    // The default import is the whole exports object, unless the module stands for an ES module with its own default
+    // export. A .cts file never does: it is CommonJS by its name, also to Node.
+    const standsForEsModule = !this.#comesFromFile(id) || (id.endsWith(".ts") && "__esModule" in holder);
+    if (standsForEsModule && getters.has("default")) return;
+    getters.set("default", () => exports);
   }
 
   #linkEsModule(instance: Instance, syntax: ModuleSyntax, bodyIn: (scope: object) => ModuleBody): void {
     const { id, getters, requested } = instance;
     this.#checkFormat(id);
 
-    const scope = Object.create(this.#options.globals) as object;
-    // A build may turn TypeScript into CommonJS, unless the file's name or package declares it an ES module. So such a
-    // file may use the variables of CommonJS.
-    if (TYPESCRIPT.test(id) && !isDeclaredModule(id)) {
-      Object.assign(scope, { require: this.requireFor(id), __filename: id, __dirname: dirname(id) });
-    }
-    for (const [local, binding] of syntax.imports) {
-      // The exporting module may not be linked yet, so its getter is looked up at the first use, and then cached.
-      let get: Getter | undefined;
-      Object.defineProperty(scope, local, { get: () => (get ??= this.#getterOf(instance, binding))?.() });
-    }
+    const scope = this.#scopeOf(instance, syntax);
     const body = bodyIn(scope);
     unbindImportedFunctions(scope);
 
@@ -331,18 +311,41 @@ export class Loader {
       getOrMake(requested, specifier, () => this.#linkImport(specifier, id));
     }
 
-    // `checkImports` skips the modules for which this returns undefined: those that the test has replaced by an object.
-    const idOf = (from: string): string | undefined => {
-      const other = (requested.get(from) as Instance).id;
-      return typeof (this.#options.fakes.get(other) ?? "") === "string" ? other : undefined;
+    // Imports from CommonJS, JSON and built-ins are checked here, against Node's rules. A fake object is exempt.
+    const idUnlessFake = (from: string): string | undefined => {
+      const importedId = (requested.get(from) as Instance).id;
+      return this.#isReplacedByObject(importedId) ? undefined : importedId;
     };
-    checkImports(id, syntax, idOf);
+    checkImports(id, syntax, idUnlessFake);
 
     instance.run = () => {
+      // Imports from ES modules are checked only here, when all are linked. Names that may be types are left out.
       for (const binding of neededBindings(id, syntax)) this.#checkIsExported(instance, binding);
       const step = steps.next();
       return syntax.hasTopLevelAwait ? (step as Promise<unknown>) : undefined;
     };
+  }
+
+  /** Returns the `with` scope of an ES module: the service's globals, and a getter for each import. */
+  #scopeOf(instance: Instance, syntax: ModuleSyntax): object {
+    const { id } = instance;
+    const scope = Object.create(this.#options.globals) as object;
+    // A build may turn TypeScript into CommonJS, unless the file's name or package declares it an ES module. So the
+    // file may use the variables of CommonJS.
+    if (TYPESCRIPT.test(id) && !isDeclaredModule(id)) {
+      Object.assign(scope, { require: this.requireFor(id), __filename: id, __dirname: dirname(id) });
+    }
+
+    for (const [local, binding] of syntax.imports) {
+      // The exporting module may not be linked yet, so its getter is looked up at the first use, and then cached.
+      let readExport: Getter | undefined;
+      const get = (): unknown => {
+        readExport ??= getterOf(instance, binding);
+        return readExport?.();
+      };
+      Object.defineProperty(scope, local, { get });
+    }
+    return scope;
   }
 
   /** Throws if the binding names an export that an ES module lacks. */
@@ -352,65 +355,18 @@ export class Loader {
     // A fake need not have a name that the importer only re-exports.
     const isReexportOfFake = this.#isFakeFile(id) && [...(importer.syntax?.reexports.values() ?? [])].includes(binding);
     if (isReexportOfFake) return;
-    if (syntax === undefined || this.#getterOf(importer, binding) !== undefined) return;
+    if (syntax === undefined || getterOf(importer, binding) !== undefined) return;
     throw new SyntaxError(`${importer.id}: the module "${from}" does not provide an export named "${name}"`);
   }
+}
 
-  #getterOf(importer: Instance, { from, name }: Binding, visited = new Set<Instance>()): Getter | undefined {
-    const instance = importer.requested.get(from) as Instance;
-    return name === "*" ? () => this.#namespaceOf(instance) : this.#exportOf(instance, name, visited);
-  }
-
-  #exportOf(instance: Instance, name: string, visited = new Set<Instance>()): Getter | undefined {
-    const { getters, syntax } = instance;
-    if (syntax === undefined || getters.has(name)) return getters.get(name);
-    const reexport = syntax.reexports.get(name);
-    if (reexport !== undefined) return this.#getterOf(instance, reexport);
-    if (name === "default" || visited.has(instance)) return undefined;
-    visited.add(instance);
-    // `stars` lists the specifiers of the module's `export * from` statements.
-    return syntax.stars.map((from) => this.#getterOf(instance, { from, name }, visited)).find(Boolean);
-  }
-
-  #exportedNames(instance: Instance, visited = new Set<Instance>()): string[] {
-    if (visited.has(instance)) return [];
-    visited.add(instance);
-    const { getters, syntax, requested } = instance;
-    const starred = (syntax?.stars ?? []).flatMap((from) =>
-      this.#exportedNames(requested.get(from) as Instance, visited),
-    );
-    return [...getters.keys(), ...(syntax?.reexports.keys() ?? []), ...starred.filter((name) => name !== "default")];
-  }
-
-  #namespaceOf(instance: Instance): object {
-    const { namespace } = instance;
-    if (instance.isComplete) return namespace;
-    for (const name of this.#exportedNames(instance).toSorted()) {
-      const get = this.#exportOf(instance, name);
-      if (get !== undefined && !(name in namespace)) Object.defineProperty(namespace, name, { get, enumerable: true });
-    }
-    instance.isComplete = instance.state === "evaluated";
-    return namespace;
-  }
-
-  /**
-   * Evaluates a module after those that it imports. It returns a promise only if one of them has a top-level `await`.
-   */
-  #evaluate(instance: Instance): Promise<unknown> | undefined {
-    if (typeof instance.state === "object") throw instance.state.error;
-    if (instance.state !== "linked") return instance.waiting;
-    instance.state = "evaluating";
-    try {
-      const waits = [...instance.requested.values()].flatMap((each) => this.#evaluate(each) ?? []);
-      const waiting = waits.length > 0 ? Promise.all(waits).then(() => instance.run()) : instance.run();
-      instance.waiting = waiting?.then(() => (instance.waiting = undefined));
-      instance.state = "evaluated";
-      return instance.waiting;
-    } catch (error) {
-      instance.state = { error };
-      throw error;
-    }
-  }
+/**
+ * Returns the query and fragment of a path or a file URL, such as "?v=2" of "./a.mjs?v=2". A package's name has none.
+ */
+function urlSuffixOf(specifier: string): string {
+  const isPathOrFileUrl = /^(\.|\/|file:)/.test(specifier);
+  if (!isPathOrFileUrl) return "";
+  return /[?#].*/.exec(specifier)?.[0] ?? "";
 }
 
 /**
@@ -420,31 +376,4 @@ export class Loader {
 function withEsModuleMark(exports: unknown): unknown {
   if (!Object.hasOwn(Object(exports), "default") || "__esModule" in (exports as object)) return exports;
   return new Proxy(exports as object, { get: (target, key) => key === "__esModule" || Reflect.get(target, key) });
-}
-
-/**
- * Makes imported functions get undefined as `this`, as in Node. A compiled module finds its imports in a `with` scope,
- * and a call through `with` would pass that scope as `this`.
- *
- * So compile.ts also declares a plain variable for each import, outside the `with` statement, and leaves the setters of
- * these variables in `scope[SETTERS]`. Before `with` resolves a name, it reads `scope[Symbol.unscopables][name]`, and
- * skips the scope if that is true. The getter installed here copies the import to its plain variable, and returns true
- * if the import is a function that mentions `this`.
- */
-function unbindImportedFunctions(scope: object): void {
-  const setters = Reflect.get(scope, SETTERS) as Record<string, (value: unknown) => void>;
-  const unscopables = Object.create(null) as object;
-  for (const [local, set] of Object.entries(setters)) {
-    let known: unknown;
-    let usesThis = false;
-    const get = (): boolean => {
-      const value: unknown = Reflect.get(scope, local);
-      if (value !== known) usesThis = typeof value === "function" && /\bthis\b/.test(Function.toString.call(value));
-      known = value;
-      set(value);
-      return usesThis;
-    };
-    Object.defineProperty(unscopables, local, { get });
-  }
-  Reflect.set(scope, Symbol.unscopables, unscopables);
 }

@@ -58,7 +58,7 @@ export function rewriteModule(source: string): { code: string; syntax: ModuleSyn
   const edits = program.body.flatMap((statement) => noteAndStrip(statement, syntax));
   if (AWAIT_OR_IMPORT_EXPRESSION.test(source)) {
     edits.push(...importerEdits(program));
-    syntax.hasTopLevelAwait = awaits(program);
+    syntax.hasTopLevelAwait = hasTopLevelAwait(program);
   }
   return { code: applied(source, edits), syntax };
 }
@@ -104,7 +104,9 @@ function noteAndStrip(node: Program["body"][number], syntax: ModuleSyntax): Edit
       return [{ start, end: node.declaration?.start ?? end, text: ";" }];
     case "ExportDefaultDeclaration": {
       const { declaration } = node;
-      const [name] = declaration.type.endsWith("Declaration") ? declaredBy(declaration) : [];
+      // Only a named function or class binds a name. In `export default x`, the `x` is an expression.
+      const isExpression = !declaration.type.endsWith("Declaration");
+      const [name] = isExpression ? [] : declaredBy(declaration);
       syntax.exports.set("default", name ?? DEFAULT);
       if (name !== undefined) return [{ start, end: declaration.start, text: ";" }];
       return [
@@ -168,10 +170,12 @@ function importerEdits(program: Program): Edit[] {
   return edits;
 }
 
-export function awaits(node: AnyNode): boolean {
+export function hasTopLevelAwait(node: AnyNode): boolean {
   if (node.type.includes("Function")) return false;
   if (node.type === "AwaitExpression" || (node.type === "ForOfStatement" && node.await)) return true;
-  return (node.type === "VariableDeclaration" && node.kind === "await using") || childrenOf(node).some(awaits);
+  return (
+    (node.type === "VariableDeclaration" && node.kind === "await using") || childrenOf(node).some(hasTopLevelAwait)
+  );
 }
 
 /** Returns the source with the edits applied. Every line break stays. */
@@ -181,7 +185,8 @@ export function applied(source: string, edits: readonly Edit[]): string {
   for (const { start, end, text } of edits.toSorted((a, b) => a.start - b.start || a.end - b.end)) {
     const blanks = source.slice(start, end).replaceAll(/[^\n]/g, " ");
     // The text takes the place of blanks only in the range's first line, so that it swallows no line break.
-    const overwritten = Math.min(text.length, `${blanks}\n`.indexOf("\n"));
+    const firstLineLength = blanks.includes("\n") ? blanks.indexOf("\n") : blanks.length;
+    const overwritten = Math.min(text.length, firstLineLength);
     code += source.slice(position, start) + text + blanks.slice(overwritten);
     position = end;
   }

@@ -25,8 +25,10 @@ import { applied, declaredBy, nodesOf, type Edit } from "./module-syntax.js";
 
 /** Matches a namespace up to its opening brace. The groups capture `export`, `declare` and the dotted name. */
 const HEAD = /(?<![\w$.])(export\s+)?(declare\s+)?(?:namespace|module)[ \t]+([\w$.]+)\s*(?=\{)/g;
-/** The prefix of each block's label. The compiled code also uses it to name the parameter `ns` of the example above. */
+/** The prefix of each block's label. */
 const LABEL = "$kvraftNamespace";
+/** The real name of the parameter `ns` in the example above. */
+const NS = "$kvraftNamespace";
 
 /** The source text before a namespace's opening brace. */
 interface Head {
@@ -62,11 +64,12 @@ export function withNamespaces(
 
   // The first pass is a trial, which finds the real namespaces. It rules out the heads in strings and comments, and the
   // namespaces that hold only types.
-  const trialEdits = heads.map((head) => ({ ...head, text: `;${head.label}:` }));
-  const real = namespacesIn(statementsOf(strip(applied(text, trialEdits))), heads);
+  const trialEdits = heads.map((head) => labelEdit(head, ""));
+  const trialCode = strip(applied(text, trialEdits));
+  const real = namespacesIn(statementsOf(trialCode), heads);
 
   // The second pass starts again from the source. It labels only the real namespaces, and declares their variables.
-  const edits = real.map((each) => ({ ...each, text: `;${variableDeclarationOf(each, real)}${each.label}:` }));
+  const edits = real.map((each) => labelEdit(each, variableDeclarationOf(each, real)));
   const code = strip(applied(text, edits));
 
   // Find the labeled blocks in the stripped code, and turn them into functions.
@@ -84,6 +87,11 @@ function headsIn(text: string): Head[] {
     const path = name.split(".") as [string, ...string[]];
     return { start, end: start + whole.length, label: LABEL + start, isExported: Boolean(exported), path };
   });
+}
+
+/** Returns the edit that replaces a head by its label, with `declaration` before it. */
+function labelEdit({ start, end, label }: Head, declaration: string): Edit {
+  return { start, end, text: `;${declaration}${label}:` };
 }
 
 function statementsOf(code: string): AnyNode[] {
@@ -136,18 +144,23 @@ function variableDeclarationOf(namespace: Namespace, all: readonly Namespace[]):
  */
 function borrowedNames(namespace: Namespace, all: readonly Namespace[]): string[] {
   const { block, fullName } = namespace;
-  const doesNotEnclose = (other: Namespace): boolean => other.block.start > block.start || other.block.end < block.end;
-  const merged = all.filter((other) => fullName.startsWith(other.fullName) && doesNotEnclose(other));
+  const sameOrOuter = all.filter((other) => fullName.startsWith(other.fullName));
+  // The names of this block, and of the blocks around it, are in scope.
+  const otherBlocks = sameOrOuter.filter((other) => !contains(other.block, block));
 
   const nodes = nodesOf(block, (node) => !isBlock(node));
   const properties = nodes.flatMap((node) => (node.type === "MemberExpression" && !node.computed ? node.property : []));
   const ownNames = [...namespace.path, ...block.body.body.flatMap(namesOf)];
   const isUsed = (name: string): boolean =>
     nodes.some((node) => node.type === "Identifier" && node.name === name && !properties.includes(node));
-  return merged
+  return otherBlocks
     .flatMap(exportsOf)
     .flatMap(namesOf)
     .filter((name) => !ownNames.includes(name) && isUsed(name));
+}
+
+function contains(outer: Block, inner: Block): boolean {
+  return outer.start <= inner.start && inner.end <= outer.end;
 }
 
 /** Returns the edits that turn the labeled form into the compiled form, as in the example at the top of this file. */
@@ -155,7 +168,7 @@ function asFunction(namespace: Namespace): Edit[] {
   const { block, path } = namespace;
   const [outer, ...inner] = path;
   // For `namespace A.B`, the function gets `A`, and steps down to `B` with `var B = ns = ns.B ??= {};`.
-  const descents = inner.map((name) => `var ${name} = ${LABEL} = ${LABEL}.${name} ??= {};`);
+  const descents = inner.map((name) => `var ${name} = ${NS} = ${NS}.${name} ??= {};`);
 
   // Remove each `export` keyword, and publish the names after their declaration.
   const exports = exportsOf(namespace).flatMap(({ start, end, declaration }) => {
@@ -166,11 +179,13 @@ function asFunction(namespace: Namespace): Edit[] {
     ];
   });
 
-  // The first edit replaces the label and opens the two functions. The last one closes and calls them.
+  // The opening takes the place of the label, so the block becomes the body of the arrow function.
+  const opening = `(function (${NS}) {${descents.join("")}(() =>`;
+  const closing = `)()})(${outer} || (${outer} = {}));`;
   return [
-    { start: block.start, end: block.body.start, text: `(function (${LABEL}) {${descents.join("")}(() =>` },
+    { start: block.start, end: block.body.start, text: opening },
     ...exports,
-    { start: block.end, end: block.end, text: `)()})(${outer} || (${outer} = {}));` },
+    { start: block.end, end: block.end, text: closing },
   ];
 }
 
@@ -178,15 +193,15 @@ function asFunction(namespace: Namespace): Edit[] {
 function publish(declaration: Declaration): string {
   const isMutable = declaration.type === "VariableDeclaration" && declaration.kind !== "const";
   const statements = declaredBy(declaration).map((name) => {
-    if (!isMutable) return `${LABEL}.${name} = ${name};`;
+    if (!isMutable) return `${NS}.${name} = ${name};`;
 
     // The variable may be that of an inner namespace or enum, which compile to a `var` without a value. If an earlier
     // block has published an object under that name, the variable takes that object, so that the two merge.
-    const merge = `if (${name} === void 0) ${name} = ${LABEL}.${name};`;
+    const merge = `if (${name} === void 0) ${name} = ${NS}.${name};`;
     // The property follows the variable. For `x`, this yields `get: () => x, set: (x$) => x = x$`.
     const accessors = `get: () => ${name}, set: (${name}$) => ${name} = ${name}$`;
     const descriptor = `{ enumerable: true, configurable: true, ${accessors} }`;
-    return `${merge}globalThis.Object.defineProperty(${LABEL}, "${name}", ${descriptor});`;
+    return `${merge}globalThis.Object.defineProperty(${NS}, "${name}", ${descriptor});`;
   });
   return statements.join("");
 }

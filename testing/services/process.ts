@@ -187,10 +187,13 @@ export function makeGlobals(context: ProcessContext, overrides: View): object {
       if (!Object.hasOwn(globalThis, key)) return undefined;
       return { get: () => Reflect.get(globalThis, key), configurable: true };
     },
-    // Redefining a real global creates a new property on `globals`, which would by default not be configurable. So an
-    // existing global stays configurable, unless the descriptor says otherwise.
-    defineProperty: (_, key, descriptor) =>
-      Reflect.defineProperty(globals, key, key in holderOf(key) ? { configurable: true, ...descriptor } : descriptor),
+    defineProperty: (_, key, descriptor) => {
+      const isNewGlobal = !(key in holderOf(key));
+      if (isNewGlobal) return Reflect.defineProperty(globals, key, descriptor);
+      // In Node, a redefined global stays configurable. Here it may be new to `globals`, and would then default to
+      // false.
+      return Reflect.defineProperty(globals, key, { configurable: true, ...descriptor });
+    },
   });
   return Object.assign(globals, { global, globalThis: global });
 }

@@ -8,7 +8,7 @@ import { transform, type Options } from "sucrase";
 import { KvraftError } from "../../runtime/index.js";
 import { withFields } from "./class-fields.js";
 import { withoutAliases, type Resolve } from "./import-aliases.js";
-import { applied, awaits, nodesOf, rewriteModule } from "./module-syntax.js";
+import { applied, hasTopLevelAwait, nodesOf, rewriteModule } from "./module-syntax.js";
 import { withNamespaces } from "./namespaces.js";
 import type { CompilerOptions } from "./tsconfig.js";
 
@@ -39,7 +39,8 @@ export function transpile(
 
   const wantsCommonJs = file.endsWith(".cts") || (!isModule && /^(commonjs|node)/i.test(config.module ?? ""));
   // A file with one of these has no CommonJS form, so Node itself runs it, as an ES module.
-  const needsModule = awaits(program) || nodes.some((node) => node.type === "MetaProperty" && node.meta.name !== "new");
+  const needsModule =
+    hasTopLevelAwait(program) || nodes.some((node) => node.type === "MetaProperty" && node.meta.name !== "new");
   const hasModuleSyntax = nodes.some(({ type }) => /^(Import|Export)/.test(type));
   const becomesCommonJs = wantsCommonJs && hasModuleSyntax && !needsModule && !importsSources(file, program, config);
   return becomesCommonJs ? toCommonJs(code, program, config) : code;

@@ -103,9 +103,11 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     // The steps are drawn in a simulation, so that a generator that uses Math.random or the clock replays too. Drawing
     // may already find a fault, such as a missing method, which is reported without steps.
-    const steps = await simulate({ seed, globals: "virtual" }, async ({ random }) => drawSteps(options, random)).catch(
-      (error: unknown) => Promise.reject(error instanceof Fault ? failureOf(seed, error, []) : error),
-    );
+    const drawing = simulate({ seed, globals: "virtual" }, async ({ random }) => drawSteps(options, random));
+    const steps = await drawing.catch((error: unknown) => {
+      const reported = error instanceof Fault ? failureOf(seed, error, []) : error;
+      return Promise.reject(reported);
+    });
 
     const found = await tryOut(steps, seed);
     if (found !== undefined) {
@@ -146,6 +148,7 @@ function checkedMachine(options: CheckStateMachineOptions): Machine {
 /** Draws the steps of a seed, and leaves out the commands that a leader would refuse. */
 function drawSteps(options: CheckStateMachineOptions, random: Random): Step[] {
   const machine = checkedMachine(options);
+  const drawQuery = options.query;
   const batchedShare = needsUniqueIndexes(machine) ? 0 : BATCHED_SHARE;
   const newestRules = options.rules ?? FIRST_RULES;
   const firstRules = random.int(FIRST_RULES, newestRules);
@@ -154,16 +157,19 @@ function drawSteps(options: CheckStateMachineOptions, random: Random): Step[] {
   for (let i = 0; i < STEPS_PER_SEED; i++) {
     // The version rises from `firstRules` to `newestRules`, and each version gets an equal share of the steps.
     const rules = firstRules + Math.floor(((newestRules - firstRules + 1) * i) / STEPS_PER_SEED);
-    const query = random.next() < QUERY_SHARE ? options.query : undefined;
-    const mayShareIndex = query === undefined && steps.at(-1)?.method === "apply" && rules === context.rules;
-    if (!mayShareIndex || random.next() >= batchedShare) {
+    const isQuery = random.next() < QUERY_SHARE && drawQuery !== undefined;
+
+    const followsCommand = steps.at(-1)?.method === "apply";
+    const mayShareEntry = !isQuery && followsCommand && rules === context.rules;
+    const sharesEntry = mayShareEntry && random.next() < batchedShare;
+    if (!sharesEntry) {
       // A real log has entries without commands too, so the indexes have gaps.
       const term = context.term + Number(random.next() < NEW_TERM_SHARE);
       context = { index: context.index + random.int(1, 3), term, rules, limits: NO_LIMITS };
     }
 
-    if (query !== undefined) {
-      steps.push({ method: "query", value: copyOf(query(random), "the query"), context });
+    if (isQuery) {
+      steps.push({ method: "query", value: copyOf(drawQuery(random), "the query"), context });
       continue;
     }
     const command = copyOf(options.command(random), "the command");
@@ -183,10 +189,11 @@ function isAdmitted(
     if (isCommand !== undefined && !callSync("isCommand", () => isCommand(command))) return false;
     return (callSync("minRules", () => machine.minRules?.(command)) ?? FIRST_RULES) <= rules;
   } catch (fault) {
-    // `callSync` throws a Fault in two cases. If the check has thrown, the Fault has a cause, and a leader would only
-    // refuse the command. If the check has returned a promise, the Fault has no cause, and is a bug to report.
-    if ((fault as Fault).cause === undefined) throw fault;
-    return false;
+    // If a check throws, a leader only refuses the command. `callSync` passes that error on as the Fault's cause.
+    const hasCheckThrown = (fault as Fault).cause !== undefined;
+    if (hasCheckThrown) return false;
+    // The check has returned a promise, which is a bug to report.
+    throw fault;
   }
 }
 

@@ -11,6 +11,9 @@ import type { Surroundings } from "./surroundings.js";
 export type Machine = StateMachine<unknown, unknown, unknown>;
 export type SnapshotMethod = "snapshot" | "canonicalSnapshot";
 
+/** The outcome of a query that has thrown. A report shows this text. */
+export const QUERY_THREW = "an error";
+
 /** A mistake of a state machine. The message begins with the method that has made it. */
 export class Fault extends KvraftError {
   static override kvraftName = "Fault";
@@ -59,10 +62,18 @@ function copyResult(method: string, result: unknown): unknown {
   }
 }
 
-/** Returns the CRC-32 and the length of the chunks. With `isUnordered`, the order of their bytes does not count. */
-export function digestOf(chunks: readonly Uint8Array[], isUnordered = false): string {
-  const bytes = concatBytes(chunks);
-  return `${bytes.length} bytes with checksum ${extendChecksum(0, isUnordered ? bytes.sort() : bytes).toString(16)}`;
+/** Returns the CRC-32 and the length of the chunks. */
+export function digestOf(chunks: readonly Uint8Array[]): string {
+  return describeBytes(concatBytes(chunks));
+}
+
+/** Like `digestOf`, but the order of the bytes does not count. */
+export function unorderedDigestOf(chunks: readonly Uint8Array[]): string {
+  return describeBytes(concatBytes(chunks).sort());
+}
+
+function describeBytes(bytes: Uint8Array): string {
+  return `${bytes.length} bytes with checksum ${extendChecksum(0, bytes).toString(16)}`;
 }
 
 export class Replica {
@@ -85,7 +96,7 @@ export class Replica {
     return copyResult("apply", result);
   }
 
-  /** Resolves to the answer, or to "an error" after a call of `onError`. A query that throws is no fault. */
+  /** Resolves to the answer, or to `QUERY_THREW` after a call of `onError`. A query that throws is no fault. */
   async query(query: unknown, onError: (error: unknown) => void): Promise<unknown> {
     let answer: unknown;
     try {
@@ -94,7 +105,7 @@ export class Replica {
       if (types.isPromise(answer)) answer = await answer;
     } catch (error) {
       onError(error);
-      return "an error";
+      return QUERY_THREW;
     }
     return { answer: copyResult("query", answer ?? null) };
   }
@@ -104,7 +115,7 @@ export class Replica {
    * random stream, so that a date in its header or encryption makes no difference. A canonical snapshot may use
    * neither.
    */
-  capture(method: SnapshotMethod): () => Uint8Array[] {
+  beginSnapshot(method: SnapshotMethod): () => Uint8Array[] {
     const { machine } = this;
     const run = method === "snapshot" ? this.#around.fixed() : <T>(act: () => T): T => act();
     const begin = (): unknown => (method === "snapshot" ? snapshotOf(machine) : machine.canonicalSnapshot?.());
@@ -119,9 +130,15 @@ export class Replica {
     };
   }
 
+  /** Begins a snapshot, and reads its chunks at once. */
+  takeSnapshot(method: SnapshotMethod): Uint8Array[] {
+    const read = this.beginSnapshot(method);
+    return read();
+  }
+
   /** Takes over the state of `source`. The restore may wait for real work, such as decompression. */
   async restore(source: Replica): Promise<void> {
-    const chunks = new SnapshotChunks(new SnapshotBlob(joinChunks(source.capture("snapshot")())));
+    const chunks = new SnapshotChunks(new SnapshotBlob(joinChunks(source.takeSnapshot("snapshot"))));
     const restored = this.#around.runReally(async () => restoreInto(this.machine, chunks));
     await restored.catch((error: unknown) => {
       if (!isBytes(source.machine.snapshot())) throw threw("restore", error);

@@ -1,17 +1,19 @@
 // One trial of `checkStateMachine`: differential testing of replicas that get the same commands.
 //
-// Each replica lives one of the `LIVES`, which differs from the life before it in one way, such as being queried. So
-// the first replica that disagrees with its predecessor shows which method is at fault. Each life has its own date
-// and its own random numbers. A life's rank is its index in `LIVES`.
+// The trial runs the steps once for each scenario (scenarios.ts), on a new replica. Each scenario differs from the one
+// before it in one way, such as that its replica is queried. So the first replica that disagrees with its predecessor
+// shows which method is at fault.
 //
-// `Surroundings` controls the clock that the replicas see. Its `date` is a small number that selects one of several
-// calendar dates, over a year apart. A life uses its rank as that number.
+// Each replica also sees other random numbers and another date. `Surroundings.date` selects one of several calendar
+// dates, over a year apart.
 
-import { isDeepStrictEqual, types } from "node:util";
+import { isDeepStrictEqual } from "node:util";
 
 import { FIRST_RULES, type ApplyContext } from "../../service/internal.js";
 import { simulate, SimulationGuardError } from "../../sim/internal.js";
-import { copyOf, digestOf, Fault, Replica, type Machine, type SnapshotMethod } from "./replica.js";
+import { copyOf, digestOf, Fault, QUERY_THREW, Replica, unorderedDigestOf } from "./replica.js";
+import type { Machine, SnapshotMethod } from "./replica.js";
+import { reassignBlame, SCENARIOS, WRONG_ORDER_BLAME, type Scenario } from "./scenarios.js";
 import { describeDifference, type Observation } from "./show.js";
 import { Surroundings } from "./surroundings.js";
 
@@ -26,7 +28,7 @@ export interface Finding {
   readonly fault: Fault;
   /** The steps up to the one that has shown the fault. */
   readonly steps: readonly Step[];
-  /** The position of the life that has shown the fault. A lower one names the cause more surely. */
+  /** The index in `SCENARIOS` of the scenario that has shown the fault. A lower one names the cause more surely. */
   readonly rank: number;
 }
 
@@ -37,73 +39,13 @@ export interface QueryTally {
   firstError?: unknown;
 }
 
-interface Life {
-  /** Names the replica in a report. */
-  readonly replica: string;
-  /**
-   * The method to blame if this life goes differently, and what is then wrong with that method. The report joins the
-   * two into one sentence, such as "snapshot() or restore() loses state".
-   */
-  readonly method: string;
-  readonly problem: string;
-  /** Whether timers and promises run after each command. */
-  readonly pauses?: boolean;
-  readonly isQueried?: boolean;
-  /** Whether the life may change how a correct snapshot is laid out, so that only a canonical one can be compared. */
-  readonly changesLayout?: boolean;
-  /** The snapshot or restore step that the trial runs between log entries. */
-  readonly between?: "snapshot" | "restore fresh" | "restore older";
+/** A snapshot that has begun, and whose chunks are read only after further commands. */
+interface OpenSnapshot {
+  readonly method: SnapshotMethod;
+  /** The digest that the chunks would have had at the beginning. */
+  readonly digest: string;
+  readonly read: () => Uint8Array[];
 }
-
-const NOT_DETERMINISTIC_PROBLEM =
-  "is not deterministic; put times and random values into the command, and keep all state in the object, not in its module";
-
-const LIVES: readonly Life[] = [
-  { replica: "the first replica", method: "apply", problem: NOT_DETERMINISTIC_PROBLEM },
-  { replica: "a replica that has started later", method: "apply", problem: NOT_DETERMINISTIC_PROBLEM },
-  {
-    replica: "a replica that pauses after each command",
-    method: "apply",
-    problem: "changes the state after it has returned; make every change at once, without a timer or a promise",
-    pauses: true,
-  },
-  {
-    replica: "a replica that is queried between commands",
-    method: "query",
-    problem: "changes the state, or answers from a stale cache; let it only read",
-    isQueried: true,
-  },
-  {
-    replica: "a replica that takes snapshots",
-    method: "snapshot",
-    problem: "changes the state; let it only read",
-    isQueried: true,
-    changesLayout: true,
-    between: "snapshot",
-  },
-  {
-    replica: "a restored replica",
-    method: "snapshot",
-    problem: "or restore() loses state; save and restore every field, with its type and any order that matters",
-    isQueried: true,
-    changesLayout: true,
-    between: "restore fresh",
-  },
-  {
-    replica: "a replica restored over older state",
-    method: "restore",
-    problem: "keeps some of the older state; replace all of it, including caches",
-    isQueried: true,
-    between: "restore older",
-  },
-];
-
-/** The blame if two canonical snapshots have the same bytes, but in a different order. */
-const WRONG_ORDER_BLAME = {
-  method: "canonicalSnapshot",
-  problem:
-    "depends on the order of entries; sort them, or if their order matters, let snapshot() and restore() keep it",
-};
 
 /** How often a replica is asked again before its answer counts as constant. */
 const REPEATED_QUERIES = 50;
@@ -116,8 +58,14 @@ export async function findFault(
   tally: QueryTally,
 ): Promise<Finding | undefined> {
   let trial: Trial | undefined;
+  const main = (): Promise<void> => {
+    // The trial takes control of the simulation's clock, so it can be created only in here.
+    trial = new Trial(make, steps, tally);
+    return trial.run();
+  };
+
   try {
-    await simulate({ seed, globals: "virtual" }, () => (trial = new Trial(make, steps, tally)).run());
+    await simulate({ seed, globals: "virtual" }, main);
     return undefined;
   } catch (error) {
     if (trial === undefined) throw error;
@@ -139,29 +87,26 @@ export async function suspectOf(make: () => Machine, steps: readonly Step[]): Pr
   return (await usedBy("apply()", applyAll)) ?? usedBy("the constructor", make);
 }
 
-/** If a method throws that has worked in an earlier life, this life has broken the state, and gets the blame. */
-function reassignBlame(fault: Fault, life: Life): Fault {
-  const isRestored = life.between?.startsWith("restore") === true;
-  // `apply` has worked once the lives that test it are over. `query` and the snapshot methods have worked once the
-  // lives that restore begin.
-  const hasWorkedBefore = fault.method === "apply" ? life.method !== "apply" : isRestored && fault.method !== "restore";
-  if (!hasWorkedBefore || !types.isNativeError(fault.cause)) return fault;
-  return new Fault(
-    life.method,
-    `${life.problem}\n  Then ${fault.method}() failed: ${String(fault.cause)}`,
-    fault.cause,
-  );
+/**
+ * Returns the fault for an error that no call has thrown. `method` is the likeliest cause.
+ *
+ * The simulator reports I/O as "the program has started real I/O on a file in a.js, for which virtual time cannot wait;
+ * ...", with advice for whole programs. That becomes "apply() or another method has started real I/O on a file in
+ * a.js", with advice for state machines.
+ */
+function backgroundFault(method: string, error: unknown): Fault {
+  const startedIo = /has started real I\/O (on a file|with a socket).*(?=, for which)/.exec(String(error))?.[0];
+  if (startedIo === undefined) return new Fault(method, `has failed in the background: ${String(error)}`, error);
+  const advice = "if that is logging, turn it off for this test, and otherwise let the caller do it";
+  return new Fault(method, `or another method ${startedIo}; ${advice}`, error);
 }
 
-/**
- * Describes an error that no call has thrown. The text follows a method's name in the report, as in "apply() or another
- * method has started real I/O on a file". It drops the simulator's own advice for I/O, which is meant for whole
- * programs.
- */
-function backgroundProblemOf(error: unknown): string {
-  const io = /has started real I\/O (on a file|with a socket).*(?=, for which)/.exec(String(error));
-  if (io === null) return `has failed in the background: ${String(error)}`;
-  return `or another method ${io[0]}; if that is logging, turn it off for this test, and otherwise let the caller do it`;
+/** Throws if a snapshot shows commands that were applied after it had begun. */
+function checkUnchanged(snapshots: readonly OpenSnapshot[]): void {
+  for (const { method, digest, read } of snapshots) {
+    if (unorderedDigestOf(read()) === digest) continue;
+    throw new Fault(method, "shows later commands; copy the state before it returns, or remove hasStableSnapshots");
+  }
 }
 
 class Trial {
@@ -169,9 +114,9 @@ class Trial {
   readonly #steps: readonly Step[];
   readonly #tally: QueryTally;
   readonly #surroundings = new Surroundings();
-  /** What the latest life has shown of each result, answer and snapshot. */
+  /** What the latest scenario has shown of each result, answer and snapshot. */
   readonly #seen = new Map<string, Observation>();
-  /** The rank of the current life, or -1 before the first. */
+  /** The index of the current scenario, or -1 before the first. */
   #rank = -1;
   #stepsTaken = 0;
   /** False if even new machines give different snapshots, such as with an id that the constructor draws. */
@@ -185,27 +130,33 @@ class Trial {
 
   async run(): Promise<void> {
     // Snapshot a new machine at each date, to learn whether snapshots can be compared at all.
-    const digests = LIVES.map((_, date) => {
+    const digests = SCENARIOS.map((_, date) => {
       this.#surroundings.date = date;
-      // `capture` begins a snapshot, and returns the function that reads its chunks.
-      return digestOf(this.#newReplica().capture("snapshot")(), /* isUnordered */ true);
+      return unorderedDigestOf(this.#newReplica().takeSnapshot("snapshot"));
     });
     this.#hasRepeatableSnapshots = new Set(digests).size === 1;
 
-    for (const life of LIVES) {
-      this.#surroundings.date = ++this.#rank;
-      const live = (): Promise<void> => this.#live(life);
-      await (life.pauses ? this.#surroundings.withShortTimers(live) : live()).catch((error: unknown) => {
-        throw error instanceof Fault ? reassignBlame(error, life) : error;
+    for (const scenario of SCENARIOS) {
+      this.#rank++;
+      this.#useOwnDate();
+      const start = (): Promise<void> => this.#runScenario(scenario);
+      const running = scenario.pauses ? this.#surroundings.withShortTimers(start) : start();
+      await running.catch((error: unknown) => {
+        throw error instanceof Fault ? reassignBlame(error, scenario) : error;
       });
     }
   }
 
   /** Turns the error with which the simulation has ended into a finding. */
   findingOf(error: unknown): Finding {
-    const method = LIVES[this.#rank]?.method ?? "apply";
-    const fault = error instanceof Fault ? error : new Fault(method, backgroundProblemOf(error), error);
+    const method = SCENARIOS[this.#rank]?.method ?? "apply";
+    const fault = error instanceof Fault ? error : backgroundFault(method, error);
     return { fault, steps: this.#steps.slice(0, this.#stepsTaken), rank: this.#rank };
+  }
+
+  /** Selects the date of the current scenario. There are as many dates as scenarios. */
+  #useOwnDate(): void {
+    this.#surroundings.date = this.#rank;
   }
 
   #newReplica(): Replica {
@@ -214,120 +165,131 @@ class Trial {
     return replica;
   }
 
-  async #live(life: Life): Promise<void> {
+  async #runScenario(scenario: Scenario): Promise<void> {
     let replica = this.#newReplica();
-    let older = this.#newReplica();
-    let finishSnapshots: (() => void) | undefined;
+    // This is the replica that was in use before the last restore. It still has the state of that time.
+    let retired = this.#newReplica();
+    let openSnapshots: OpenSnapshot[] = [];
     const betweenEntries = async (): Promise<void> => {
-      if (life.between === "snapshot") {
-        finishSnapshots?.();
-        finishSnapshots = this.#beginSnapshots(replica);
+      if (scenario.between === "snapshot") {
+        checkUnchanged(openSnapshots);
+        openSnapshots = this.#beginSnapshots(replica);
       } else {
-        const target = life.between === "restore fresh" ? new Replica(this.#make(), this.#surroundings) : older;
-        await target.restore(replica);
-        older = replica;
-        replica = target;
+        // Move the state into another replica, and go on with that one.
+        const successor =
+          scenario.between === "restore fresh" ? new Replica(this.#make(), this.#surroundings) : retired;
+        await successor.restore(replica);
+        retired = replica;
+        replica = successor;
       }
     };
 
-    // If the machine keeps state in its module, commands also change the machines that are created later. One life is
-    // enough to show that, so only the first checks it. `name` says in the report when the machine was created.
-    const compareNewMachine = (name: string): void => {
-      if (this.#rank === 0) this.#compareState({ ...life, replica: name }, this.#newReplica(), "a new machine");
-    };
-
     this.#stepsTaken = 0;
-    compareNewMachine("a replica created before step 1");
-    if (life.between !== undefined) await betweenEntries();
+    this.#compareNewMachine(scenario, "before step 1");
+    if (scenario.between !== undefined) await betweenEntries();
 
-    // The first two lives never reach an `await` in this loop, so a change that `apply` defers is missing from their
-    // state. The life that pauses then differs from them.
+    // The first two scenarios never reach an `await` in this loop, so a change that `apply` defers is missing from
+    // their state. The scenario that pauses then differs from them.
     for (const [at, { method, value, context }] of this.#steps.entries()) {
       const number = ++this.#stepsTaken;
       replica.setRules(context.rules);
       if (method === "apply") {
-        this.#compare(life, `the result of step ${number}`, replica.apply(value, context));
-      } else if (life.isQueried) {
-        await this.#query(life, replica, `the outcome of step ${number}`, value);
+        this.#compare(scenario, `the result of step ${number}`, replica.apply(value, context));
+      } else if (scenario.isQueried) {
+        await this.#query(scenario, replica, `the outcome of step ${number}`, value);
       }
-      compareNewMachine(`a replica created after step ${number}`);
-      // In a life that pauses, every timer is due within 1 ms, so a sleep of 2 ms lets it fire.
-      if (life.pauses) await this.#surroundings.sleep(2);
-      if (life.between !== undefined && context.index !== this.#steps[at + 1]?.context.index) await betweenEntries();
+      this.#compareNewMachine(scenario, `after step ${number}`);
+
+      // In a scenario that pauses, every timer is due within 1 ms, so a sleep of 2 ms lets it fire.
+      if (scenario.pauses) await this.#surroundings.sleep(2);
+      const endsLogEntry = context.index !== this.#steps[at + 1]?.context.index;
+      if (scenario.between !== undefined && endsLogEntry) await betweenEntries();
     }
 
-    this.#compareState(life, replica, "the final state");
+    this.#compareState(scenario, replica, "the final state");
     for (const [at, { method, value }] of this.#steps.entries()) {
-      if (method === "query") await this.#query(life, replica, `the outcome of step ${at + 1} at the end`, value);
+      if (method === "query") await this.#query(scenario, replica, `the outcome of step ${at + 1} at the end`, value);
     }
-    // This lets the simulator report real I/O or an unhandled rejection before the next life begins, and moves the
+    // This lets the simulator report real I/O or an unhandled rejection before the next scenario begins, and moves the
     // monotonic clock.
     await this.#surroundings.sleep(1);
   }
 
+  /**
+   * Checks that all new machines start equal. They do not if the commands change state that the machine keeps in its
+   * module. One scenario is enough to show that, so only the first checks it.
+   */
+  #compareNewMachine(scenario: Scenario, when: string): void {
+    if (this.#rank !== 0) return;
+    const nameInReport = `a replica created ${when}`;
+    this.#compareState({ ...scenario, replica: nameInReport }, this.#newReplica(), "a new machine");
+  }
+
   /** Compares a query's outcome, unless it varies on this very replica, by chance or with the date. */
-  async #query(life: Life, replica: Replica, what: string, query: unknown): Promise<void> {
+  async #query(scenario: Scenario, replica: Replica, what: string, query: unknown): Promise<void> {
     const onError = (error: unknown): void => void (this.#tally.firstError ??= error);
     const ask = (): Promise<unknown> => this.#surroundings.ask(() => replica.query(query, onError));
 
-    // The outcome is an answer, a marker that the query waits, or "an error". It is undefined if the query has started
-    // real work that has not finished in time, and then it is not compared.
+    // The outcome is an answer, a marker that the query waits, or `QUERY_THREW`. It is undefined if the query has
+    // started real work that has not finished in time, and then it is not compared.
     const outcome = await ask();
-    this.#tally.hasWorked ||= outcome !== "an error";
+    this.#tally.hasWorked ||= outcome !== QUERY_THREW;
 
-    // If the outcome differs from the previous life's, ask again at all the dates. If the outcome then changes, it
+    // If the outcome differs from the previous scenario's, ask again at all the dates. If the outcome then changes, it
     // varies by itself, and the difference is no fault.
     let isConstant = outcome !== undefined;
-    for (let i = 0; isConstant && this.#differs(what, outcome) && i < REPEATED_QUERIES; i++) {
-      this.#surroundings.date = i % LIVES.length;
-      await this.#surroundings.sleep(1);
-      isConstant = isDeepStrictEqual(await ask(), outcome);
+    if (isConstant && this.#differs(what, outcome)) {
+      for (let i = 0; isConstant && i < REPEATED_QUERIES; i++) {
+        this.#surroundings.date = i % SCENARIOS.length;
+        await this.#surroundings.sleep(1);
+        isConstant = isDeepStrictEqual(await ask(), outcome);
+      }
+      this.#useOwnDate();
     }
-    this.#surroundings.date = this.#rank;
 
     if (isConstant) {
-      this.#compare(life, what, outcome);
+      this.#compare(scenario, what, outcome);
     } else {
       this.#seen.delete(what);
     }
   }
 
-  /** Takes snapshots. The returned function checks after later commands that stable ones have not changed. */
-  #beginSnapshots(replica: Replica): () => void {
+  /**
+   * Takes each kind of snapshot. If the machine claims that its snapshots are stable, it also begins one more of each
+   * kind, and returns those for `checkUnchanged`.
+   */
+  #beginSnapshots(replica: Replica): OpenSnapshot[] {
     const { machine } = replica;
     const methods = machine.canonicalSnapshot ? (["snapshot", "canonicalSnapshot"] as const) : (["snapshot"] as const);
-    const begun = methods.flatMap((method) => {
+    const open: OpenSnapshot[] = [];
+    for (const method of methods) {
       const chunks = this.#comparableSnapshot(replica, method);
-      if (chunks === undefined || machine.hasStableSnapshots !== true) return [];
-      return { method, digest: digestOf(chunks, /* isUnordered */ true), read: replica.capture(method) };
-    });
-    return () => {
-      for (const { method, digest, read } of begun) {
-        if (digestOf(read(), /* isUnordered */ true) === digest) continue;
-        throw new Fault(method, "shows later commands; copy the state before it returns, or remove hasStableSnapshots");
-      }
-    };
+      if (chunks === undefined || machine.hasStableSnapshots !== true) continue;
+      open.push({ method, digest: unorderedDigestOf(chunks), read: replica.beginSnapshot(method) });
+    }
+    return open;
   }
 
   /** Takes a snapshot twice. Returns undefined if equal states give different ones, as with a counter for nonces. */
   #comparableSnapshot(replica: Replica, method: SnapshotMethod): Uint8Array[] | undefined {
-    const chunks = replica.capture(method)();
-    const isRepeated = digestOf(replica.capture(method)(), true) === digestOf(chunks, true);
+    const chunks = replica.takeSnapshot(method);
+    const isRepeated = unorderedDigestOf(replica.takeSnapshot(method)) === unorderedDigestOf(chunks);
     return isRepeated && this.#hasRepeatableSnapshots ? chunks : undefined;
   }
 
-  #compareState(life: Life, replica: Replica, state: string): void {
+  #compareState(scenario: Scenario, replica: Replica, state: string): void {
     if (replica.machine.canonicalSnapshot !== undefined) {
-      const chunks = replica.capture("canonicalSnapshot")();
-      // First compare the bytes in any order (`true`), which finds different content. Then compare them in order.
-      this.#compare(life, `the content of canonicalSnapshot() of ${state}`, digestOf(chunks, true), chunks);
-      this.#compare({ ...life, ...WRONG_ORDER_BLAME }, `canonicalSnapshot() of ${state}`, digestOf(chunks), chunks);
+      const chunks = replica.takeSnapshot("canonicalSnapshot");
+      // First compare the bytes in any order, which finds different content. Then compare them in order.
+      this.#compare(scenario, `the content of canonicalSnapshot() of ${state}`, unorderedDigestOf(chunks), chunks);
+      this.#compare({ ...scenario, ...WRONG_ORDER_BLAME }, `canonicalSnapshot() of ${state}`, digestOf(chunks), chunks);
     } else if (this.#hasRepeatableSnapshots) {
       const what = `the snapshot of ${state}`;
       const chunks = this.#comparableSnapshot(replica, "snapshot");
-      // Forget the previous life's snapshot, so that this one is only stored for the next life, and not compared.
-      if (life.changesLayout) this.#seen.delete(what);
-      if (chunks !== undefined) this.#compare(life, what, digestOf(chunks, true), chunks);
+      // Forget the previous scenario's snapshot, so that this one is only stored for the next scenario, and not
+      // compared.
+      if (scenario.changesLayout) this.#seen.delete(what);
+      if (chunks !== undefined) this.#compare(scenario, what, unorderedDigestOf(chunks), chunks);
     }
   }
 
@@ -338,7 +300,7 @@ class Trial {
   /**
    * Throws a Fault if the value differs from the last one seen under the name `what`. Otherwise it stores the value.
    */
-  #compare({ replica, method, problem }: Life, what: string, value: unknown, chunks?: Uint8Array[]): void {
+  #compare({ replica, method, problem }: Scenario, what: string, value: unknown, chunks?: Uint8Array[]): void {
     const observed = { value, replica, chunks };
     const seen = this.#seen.get(what);
     if (seen !== undefined && this.#differs(what, value)) {

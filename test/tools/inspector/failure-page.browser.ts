@@ -109,7 +109,7 @@ test.each([failingWorker, failingFollower, ignoredRejection])(
     const settings = settingsOf({}, {});
     const plan = { seed: 1, onlyFaults: undefined };
     const plain = await runOnce(settings, body, plan);
-    const recorded = await runOnce(settings, body, plan, 0);
+    const recorded = await runOnce(settings, body, plan, { messagesFromMs: 0 });
     expect(plain.failure).toBeDefined();
     expect(String(recorded.failure?.error)).toBe(String(plain.failure?.error));
     expect(recorded.report).toEqual(plain.report);
