@@ -231,6 +231,14 @@ describe("the network", () => {
   });
 });
 
+test("a server of node:tls speaks plain text, and a TLSSocket may wrap a stream in memory", async () => {
+  const output = await outputOf(`import tls from "node:tls"; import { PassThrough } from "node:stream";
+    new tls.TLSSocket(new PassThrough());
+    const server = tls.createServer({ key: "ignored" }, (socket) => socket.end("encrypted " + socket.encrypted)).listen(443);
+    tls.connect(443, "localhost").on("data", (data) => console.log(String(data))).on("end", () => server.close());`);
+  expect(output).toBe("encrypted true\n");
+});
+
 describe("kvraft in a program", () => {
   test("connect leads to the simulated cluster, whatever its address", async () => {
     const file = writeProgram(`import { connect } from "kvraft/server"; import { TimeoutError } from "kvraft";
@@ -424,6 +432,27 @@ describe("a failure", () => {
     expect(message).toMatch(
       new RegExp(String.raw`^seed ${SEED} failed in app at [\d.]+ s: Error: boom\n[^]*main.mjs:1:`),
     );
+  });
+
+  test("listening rejects if the program exits instead", async () => {
+    const file = writeProgram("");
+    const failure = await failureOf({}, (cluster) => cluster.run(file).listening());
+    expect(failure.cause).toMatchObject({ code: "PROCESS_EXITED" });
+  });
+
+  test("it lists the test's faults with their lengths, and its page has the items of follow", async () => {
+    const failure = await failureOf({}, async (cluster) => {
+      const clerk = cluster.clerk();
+      for await (const _ of clerk.follow("a/")) break;
+      cluster.machine(0).pause();
+      await sleep(500);
+      cluster.machine(0).resume();
+      cluster.machine(1).crash();
+      throw new Error("failed");
+    });
+    expect(failure.message).toContain("server 0 is paused, for 0.500 s (by the test)");
+    expect(failure.message).toContain("server 1 crashes, until the end (by the test)");
+    expect(recordOf(failure).texts.join()).toContain("no change (revision");
   });
 
   test("a syntax error names its file", async () => {
