@@ -70,7 +70,7 @@ export interface Placement {
    * two, because its target was given the number in between.
    *
    * A restore from a backup, or the loss of the shard's group, makes it jump far ahead: above every epoch and every
-   * revision that was in use.
+   * revision that was in use. The shard's revisions restart from the same high number.
    */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */

@@ -28,7 +28,7 @@ export const MAX_PREPARE_TIMEOUTS = 32;
  *     the promises that this proposer has received (phase 1)    votes, as in a Raft election
  *     the acceptors that have accepted its values (phase 2)     acks, and durableIndex for this server itself
  *
- * Apart from that inherited field, a "vote" always means an accepted value.
+ * In inherited names, a "vote" is a promise, and a "pre-vote" is a probe. Elsewhere a "vote" is an accepted value.
  */
 export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, Instances> {
   // The learner (learner.ts).

@@ -128,7 +128,7 @@ export class Abandoner {
           break;
         case "cancel":
         case "undecided":
-          // The fence has cancelled the move of a "cancel". The caller does not run a plan that has an "undecided".
+          // The fence has cancelled the move of a "cancel". The caller reports an "undecided" after the run.
           break;
       }
     }
