@@ -8,8 +8,8 @@ import { errorOf, isCount } from "../runtime/index.js";
  * The kind of an operation. `HistoryEvent` has a table of them all.
  *
  * `read` is a get that also returns the key's version, and `putif` is a put that requires a certain version. A key's
- * version counts its writes. A key never reuses a version, so a key that is created after any deletion may start at
- * any version above its earlier ones.
+ * version grows by 1 with each write. A new key starts at version 1 until the store has deleted some key. From then on
+ * it may start higher, so that a key that is deleted and created again never repeats a version.
  */
 export type HistoryFunction =
   | "get"
@@ -81,10 +81,17 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  * | get    | -                            | the string read, or null if the key was absent                  |
  * | put    | text                         | -                                                               |
  * | append | text                         | -                                                               |
- * | cas    | [expected, new]              | -; "fail" says that it did not swap, because of another value   |
+ * | cas    | [expected, new]              | -                                                               |
  * | delete | -                            | whether the key existed; omit it if that is not known           |
  * | read   | -                            | { value, version }, or null if the key was absent               |
  * | putif  | { value, version } (0 = new) | { ok, version }: the new version, or the stored one (0 = none)  |
+ *
+ * A key starts absent. An operation can end in three ways:
+ *
+ * - "ok" means that it happened.
+ * - "fail" means that it certainly had no effect. For a cas, it also means that the key held another value.
+ * - "info" means that it may take effect at any later time, or never. The same holds if it has no completion. After an
+ *   "info", the client must go on under a new process number.
  *
  * A result may include the store's `revision`: the one that a write created or that a read saw. Revisions count all
  * changes of the store, starting at 1. If one result includes a revision, all must. Such a history supports more
@@ -92,7 +99,7 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  *
  * | f           | key    | value of the invocation         | value of the "ok"                                     |
  * |-------------|--------|---------------------------------|-------------------------------------------------------|
- * | putfor      | key    | { value, ttlMs }                | -; the key may expire until it is written again       |
+ * | putfor      | key    | { value, ttlMs }                | - (the key may expire until it is written again)      |
  * | list        | prefix | { after?, from?, before?, at? } | { entries: [[key, value, version], ...], more }       |
  * | deleterange | prefix | { from?, before? }              | how many keys there were                              |
  * | txn         | ""     | its steps, or nothing           | [["r", key, value read], ["w", key, new value], ...]  |
@@ -103,9 +110,6 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  *
  * A txn may be invoked without steps, because they are often known only once it has run. If such a txn ends in "info",
  * that event must list the steps that it may have carried out.
- *
- * "fail" on anything but cas: it certainly did not happen. "info", or no completion: it may take effect at any later
- * time, or never; its process goes on under a new number. A key starts absent.
  */
 export interface HistoryEvent {
   readonly process: number;
@@ -261,7 +265,7 @@ export class HistoryRecorder {
   readonly #logNumberOf = new Map<HistoryToken, number>();
   #nextUnusedProcess = 0;
 
-  /** If `log` is a RunRecorder, the operations also appear in the recorded run, with process n as client n. */
+  /** If `log` is a RunRecorder, the operations also appear in the recorded run, with one client for each caller. */
   constructor(clock: { now(): number }, log?: OperationLog) {
     this.#clock = clock;
     this.#log = log;

@@ -105,8 +105,10 @@ export class Scheduler implements GuardedRun {
   #nextRejectionCheck = REJECTION_CHECK_EVENTS;
   /** How many timers had been set when the last batch was queued. */
   #timerCountAtQueueing = 0;
+  /** Set in strict mode, in which a wake-up from outside the run causes only a warning at the end. */
   #wasWokenFromOutside = false;
-  #heapWasEmpty = false;
+  /** Whether `#onNoTimerLeft` has given the real event loop its turn, and no event has run since. */
+  #hasWaitedForTimer = false;
 
   constructor(options: SchedulerOptions) {
     this.#options = options;
@@ -114,14 +116,14 @@ export class Scheduler implements GuardedRun {
     this.scopes = options.scopes;
     this.#nextPauseMs = options.pace?.everyMs ?? Infinity;
     this.#realIoHook = this.scopes && realWorkHook(this.scopes);
-    if (this.scopes !== null) this.scopes.fail = (error) => this.#onRealWorldAccess(error);
+    if (this.scopes !== null) this.scopes.fail = (error) => this.#failOrWarn(error);
   }
 
   /**
-   * Fails the run, as when simulated code has reached for the real world (globals/real-io.ts). A promise from outside
+   * Fails the run for what virtual globals have noticed, such as real I/O or a `process.exit`. A promise from outside
    * can wake a program after its run has passed. It is then too late to reject, so the first such error gets a warning.
    */
-  #onRealWorldAccess(error: Error): void {
+  #failOrWarn(error: Error): void {
     const isLate = this.scopes?.hasEnded === true && this.#outcome?.ok === true;
     if (isLate) emitWarning(`seed ${this.#options.seed} had already passed, but then ${error.message}`);
     this.fail(error);
@@ -219,7 +221,7 @@ export class Scheduler implements GuardedRun {
     // Run the next event.
     const event = this.clock.heap.pop();
     if (event === undefined) return this.#onNoTimerLeft();
-    this.#heapWasEmpty = false;
+    this.#hasWaitedForTimer = false;
     if (event.time <= limitMs) return this.#run(event);
 
     // The event is past the time limit. An unhandled rejection takes precedence over the timeout.
@@ -273,8 +275,8 @@ export class Scheduler implements GuardedRun {
   /** No timer is left. The program gets one turn of the real event loop before that counts as a deadlock. */
   #onNoTimerLeft(): void {
     this.#checkRejections();
-    if (this.#heapWasEmpty) return this.fail(new SimulationDeadlock(this.clock.now(), this.#options.waiting()));
-    this.#heapWasEmpty = true;
+    if (this.#hasWaitedForTimer) return this.fail(new SimulationDeadlock(this.clock.now(), this.#options.waiting()));
+    this.#hasWaitedForTimer = true;
     this.#leaveBatch();
     this.#queueBatch(MIN_BATCH);
   }

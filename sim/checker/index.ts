@@ -33,7 +33,10 @@ export interface CheckOptions {
    * in order so far, and the key's state after them. A million take about a second. Default: 5,000,000.
    */
   maxNodes?: number;
-  /** Set this if keys outside the history were deleted too. A new key may then start at any version. */
+  /**
+   * Set this if keys outside the history were deleted too. A store that has deleted any key may start a new key at a
+   * version above 1, so the checker then accepts any first version.
+   */
   othersDelete?: boolean;
   /**
    * The value of every key before the history. Default: null, for absent. It cannot be combined with versions or
@@ -43,8 +46,9 @@ export interface CheckOptions {
   /**
    * Set this if a get returns "" for a missing key, as kvraft's client (the Clerk) does.
    *
-   * If a history without revisions also writes "" to a key, an empty get of that key is ambiguous. The checker may then
-   * compare it only with the key's values, and miss a conflict with a version or with the result of a cas or delete.
+   * This can weaken the check of a history without revisions that also writes "" to a key. A get of "" then means
+   * either "empty" or "missing". The checker may compare such a get only with the key's values, and so miss a conflict
+   * with a version or with the result of a cas or delete.
    */
   missingAsEmpty?: boolean;
   /** Formats an event's `time` in the explanation of a history without revisions. Default: as milliseconds. */

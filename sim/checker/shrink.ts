@@ -33,7 +33,7 @@ export interface Counterexample {
   readonly culprit: Step;
   /** The step from which the key's value is known; without it the key has its initial value. */
   readonly anchor: Step | undefined;
-  /** The number of further writes that were allowed to happen at any time, any number of times, to no avail. */
+  /** The number of writes that are left out because they cannot resolve the contradiction, whenever they happen. */
   readonly freed: number;
   /** The number of steps of the contradiction that are omitted for brevity. */
   readonly omitted: number;
@@ -134,6 +134,7 @@ export class Shrinker {
       }
       bad = i;
     }
+    // `bisect` returns the first index above `good` that is impossible, which is `bad` if there is no earlier one.
     return returns[bisect(good + 1, bad, isImpossible)] as number;
   }
 

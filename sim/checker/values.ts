@@ -145,12 +145,13 @@ export class ValueTree {
     if (from === to) return true;
     if (from === DEAD || to < FIRST_TREE_ID) return false;
     if (from === ABSENT) return true;
-    const above = this.#node[from] as number;
-    const enter = this.#enter[this.#node[to] as number] as number;
+    const fromNode = this.#node[from] as number;
+    // `to` must lie at least as deep as `from`, and in the subtree of its node.
+    const toEnter = this.#enter[this.#node[to] as number] as number;
     return (
       (this.#depth[from] as number) <= (this.#depth[to] as number) &&
-      (this.#enter[above] as number) <= enter &&
-      enter < (this.#leave[above] as number)
+      (this.#enter[fromNode] as number) <= toEnter &&
+      toEnter < (this.#leave[fromNode] as number)
     );
   }
 

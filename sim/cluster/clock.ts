@@ -12,7 +12,7 @@ interface Timer {
 /**
  * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a
  * backward jump it stands still until it has caught up. Each boot (one run of the machine's process) gets its own view,
- * whose timers are cancelled when that boot ends. Method names call a boot a "life".
+ * from `beginLife`. Its timers are cancelled by `endLife`, when that boot ends.
  */
 export class MachineClock {
   readonly #simClock: Clock;
@@ -78,7 +78,10 @@ export class MachineClock {
     return this.#rate;
   }
 
-  /** Sets the clock's rate and makes it jump by `jumpMs`, backward if that is negative. */
+  /**
+   * Sets the clock's rate and makes it jump by `jumpMs`, backward if that is negative. Invalid values cause a warning,
+   * but are applied all the same.
+   */
   change(rate: number, jumpMs = 0): void {
     if (!(rate >= 0) || !Number.isFinite(jumpMs)) {
       emitWarning(`clock.change needs a rate of 0 or more and a jump in ms, not ${rate} and ${jumpMs}`);
@@ -107,6 +110,7 @@ export class MachineClock {
       setTimeout: (fn, ms) => this.#setTimer(boot, fn, ms),
       clearTimeout: (handle) => this.#clearTimer(handle as Timer),
       sleep: (ms, signal) => sleepOn(clock, ms, signal),
+      // The scheduler drains all microtasks between two events, so a timer without delay runs after them.
       [Internal.afterMicrotasks]: (fn) => void this.#setTimer(boot, fn, 0),
     };
     return clock;

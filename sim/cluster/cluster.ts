@@ -8,7 +8,7 @@ import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserve
 import { CutRecorder, MessageRecorder, replicaRecording, type RunRecorder } from "../record/index.js";
 import { clientName, Machine, serverName, type Process, type MachineContext } from "./machine.js";
 
-/** Names a directed link by the numbers of its two servers. The `ways` of `cut` and `heal` are lists of these pairs. */
+/** Names a directed link by the numbers of its two servers. */
 type Direction = readonly [from: number, to: number];
 
 const MAX_SHOWN_LENGTH = 60;
@@ -43,7 +43,7 @@ export class Cluster<M extends Machine = Machine> {
     // also heal it directly, without calling this cluster's `heal`.
     const cutRecorder = this[Internal.cutRecorder];
     if (cutRecorder === undefined) return;
-    const known = all.filter((direction) => this.#isDirection(direction));
+    const known = all.filter((direction) => this.#isServerPair(direction));
     cutRecorder.cut(known);
     for (const direction of known) this.link(...direction)[Internal.onHealed] = () => cutRecorder.heal(direction);
   }
@@ -56,18 +56,18 @@ export class Cluster<M extends Machine = Machine> {
    * Looks up the links for the method named `call`. An invalid pair of servers causes only a warning, because earlier
    * releases accepted it.
    */
-  #linksFor(call: string, ways: readonly Direction[]): Link[] {
-    const wrong = ways.find((direction) => !this.#isDirection(direction));
+  #linksFor(call: string, directions: readonly Direction[]): Link[] {
+    const wrong = directions.find((direction) => !this.#isServerPair(direction));
     if (wrong !== undefined) {
       const expected = `directed links [from, to] between the servers 0 to ${this.machines.length - 1}`;
       emitWarning(
         `${call} takes ${expected}, not ${describeData(wrong, MAX_SHOWN_LENGTH)}; linksOf returns such links`,
       );
     }
-    return ways.map(([from, to]) => this.network.link(serverName(from), serverName(to)));
+    return directions.map(([from, to]) => this.network.link(serverName(from), serverName(to)));
   }
 
-  #isDirection(direction: Direction): boolean {
+  #isServerPair(direction: Direction): boolean {
     return (
       Array.isArray(direction) &&
       direction.length === 2 &&

@@ -37,7 +37,7 @@ import { Processor, type ProcessorSpeed } from "./processor.js";
 export interface Process extends Runtime {
   /** The number of the machine. */
   readonly me: number;
-  /** Identifies this boot. It starts at 1 and grows with every restart of the machine. */
+  /** Identifies this boot. It is 1 for the first boot, and higher for each later one. */
   readonly boot: number;
   /** @deprecated Use `boot`. */
   readonly life: number;
@@ -98,7 +98,10 @@ export abstract class Machine {
   readonly disk: SimDisk;
   readonly timing: DiskTiming;
   readonly clock: MachineClock;
-  /** Grows with every start and crash. Callbacks of an earlier boot have no effect. */
+  /**
+   * Equals `Process.boot` while that process runs. It grows at the crash as well as at the next start, so a callback
+   * can tell at once that its boot is over.
+   */
   boot = 0;
   /** Whether the program is running. */
   isOn = false;
@@ -122,8 +125,11 @@ export abstract class Machine {
   readonly #scopes = runningScopes();
   /** The clock, random source and `exit` that Node's globals use in the current boot. */
   #scope: Scope | null = null;
-  /** The functions that describe what the current boot waits for, for the error of a stuck run. */
-  #reporters = new Set<() => string[]>();
+  /**
+   * The functions that describe what the current boot waits for. If the simulation deadlocks or times out, its error
+   * lists their descriptions.
+   */
+  #waitReporters = new Set<() => string[]>();
 
   constructor(number: number, { runtime, network, servers, name, disk = {}, processor }: MachineContext) {
     checkOptions("the disk of a machine", disk ?? undefined, DISK_OPTIONS);
@@ -146,7 +152,7 @@ export abstract class Machine {
     this.clock = new MachineClock(runtime.clock, timerGate, this.processor);
 
     this.host = network.host(name ?? serverName(number));
-    // The host charges the CPU for encoding and decoding messages.
+    // `computer` is the host's name for the CPU, which it charges for encoding and decoding messages.
     this.host.computer = this.processor;
     this.host.gate = this.#runningGate;
 
@@ -166,8 +172,8 @@ export abstract class Machine {
     // If the run gets stuck, its error lists what this machine waits for. The reporter's `waitedMs` property tells the
     // stall detector how long the oldest of those calls has waited.
     const describe: WaitReporter = () =>
-      [...this.#reporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`);
-    describe[Internal.waitedMs] = () => longestWaitMs(this.#reporters);
+      [...this.#waitReporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`);
+    describe[Internal.waitedMs] = () => longestWaitMs(this.#waitReporters);
     runtime.describeWaiting?.(describe);
   }
 
@@ -213,16 +219,17 @@ export abstract class Machine {
     this.isOn = true;
     const boot = ++this.boot;
     const { host } = this;
-    // Power the host on, in case the last crash was a power loss.
+    // A dark host is one without power. Switch it on, in case the last crash was a power loss.
     host.isDark = false;
 
     const clock = this.clock.beginLife();
     const suspendedAtBootMs = this.clock.suspendedMs();
-    const reporters = this.#reporters;
+    const reporters = this.#waitReporters;
     let served: Service[] = [];
     const process: Process = {
       clock,
-      // The callback runs after all work that is queued for the CPU by then.
+      // A real runtime calls `fn` at the end of the event loop's turn. Here it runs after the work that is queued for
+      // the CPU by then.
       atTurnEnd: (fn) => clock.setTimeout(fn, 0),
       random: forkRandom(this.#random, `life ${boot}`),
       suspendedMs: () => this.clock.suspendedMs() - suspendedAtBootMs,
@@ -272,7 +279,7 @@ export abstract class Machine {
     this.clock.endLife();
     this.host.crash(power);
     this.processor?.clear();
-    this.#reporters = new Set();
+    this.#waitReporters = new Set();
     this.#pauses = 0;
     this.#clearPause();
     if (power) {

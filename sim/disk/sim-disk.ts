@@ -29,7 +29,7 @@ interface SimDirectory {
   pending: NameChange[];
 }
 
-/** The number of zeros that `writeSynced` may leave after the end of its data. */
+/** A file's `writeSynced` writes and syncs in one operation. It may leave this many zeros after the end of its data. */
 const PADDING_BYTES = 64;
 
 /**
@@ -49,7 +49,7 @@ export class SimDisk {
   readonly #blockBytes: number;
   /** Shares the disk's bandwidth among the reads and writes in flight. */
   readonly #pipe: Pipe;
-  readonly #writesSynced: boolean;
+  readonly #offersWriteSynced: boolean;
   readonly #directories = new Map<string, SimDirectory>();
   readonly #inodes = new WeakMap<DiskFile, Inode>();
   readonly #locked = new Set<string>();
@@ -79,7 +79,7 @@ export class SimDisk {
     this.#gate = options.gate ?? ((complete) => complete());
     this.#blockBytes = blockBytes;
     this.#pipe = new Pipe(runtime.clock, options.bytesPerMs);
-    this.#writesSynced = options.writesSynced ?? false;
+    this.#offersWriteSynced = options.writesSynced ?? false;
   }
 
   /** The number of operations so far. */
@@ -87,7 +87,10 @@ export class SimDisk {
     return this.#operations;
   }
 
-  /** Cuts the power or kills the process during the `count`-th operation from now, and calls `then` afterwards. */
+  /**
+   * Plans the end of the current boot: cuts the power or kills the process during the `count`-th operation from now,
+   * and calls `then` afterwards.
+   */
   endLifeAfter(count: number, how: "losePower" | "killProcess", then: () => void): void {
     const crash = (): void => {
       this[how]();
@@ -138,7 +141,8 @@ export class SimDisk {
   }
 
   /**
-   * @internal Renames a directory tree. Returns the function that moves it back, in place of whatever is there then.
+   * @internal Renames a directory tree. Returns a function that moves it back, which replaces anything that has been
+   * created at `path` meanwhile.
    */
   [Internal.moveAway](path: string): () => void {
     const moved = [...this.#directories].filter(([name]) => name === path || name.startsWith(`${path}/`));
@@ -200,7 +204,7 @@ export class SimDisk {
       lock: (directory) => onMetadata(() => this.#lock(withSlashes(directory), boot)),
     };
 
-    // The probe lets storage check that a path still names (leads to) a file that it has open.
+    // Storage finds this hidden property on the disk, and uses it to check that a path still leads to an open file.
     const probe: FileProbe = { disk, names: async (path, file) => this.#inode(path) === this.#inodes.get(file) };
     return Object.defineProperty(disk, Internal.probe, { value: probe });
   }
@@ -309,7 +313,7 @@ export class SimDisk {
           /* onComplete */ undefined,
           bytesWritten,
         ),
-      ...(this.#writesSynced && {
+      ...(this.#offersWriteSynced && {
         writeSynced: (bytes: Uint8Array, position: number) => this.#writeAndSync(inode, bytes, position, boot),
       }),
       sync: () => this.#sync(inode, boot),

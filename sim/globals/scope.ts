@@ -1,6 +1,9 @@
-// With virtual globals, functions such as `setTimeout` and `Date.now` act on the simulated machine whose code calls
-// them. A scope holds the clock, random source and `exit` of one boot of a machine. An AsyncLocalStorage carries the
-// scope along with the calling code. A run is one simulation, and is represented here by its `Scopes` object.
+// Tracks which simulated machine the calling code belongs to. A run (one simulation) needs this if it has the option
+// `globals: "virtual"`, with which functions such as `setTimeout` and `Date.now` act on the caller's machine.
+//
+// A boot lasts from a machine's start to its crash or exit. A `Scope` holds the clock, random source and `exit` of one
+// boot, and an AsyncLocalStorage carries it along with the calling code. Each run has one `Scopes` object, which enters
+// its scopes and holds the state that they share.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -102,7 +105,7 @@ export function exitError(who: string, code: number): KvraftError {
   return new KvraftError("PROCESS_EXITED", `${who} has exited with code ${code}; ${remedy}`);
 }
 
-/** The scopes of one run. */
+/** One run with virtual globals: it switches between the run's scopes, and holds the state that they all share. */
 export class Scopes {
   readonly main: Scope;
   /** The real `process.exitCode` at the start of the run, which belongs to the test runner. */
@@ -144,7 +147,10 @@ export class Scopes {
     return this.#exited.has(this.current);
   }
 
-  /** Runs `act`, and all that it starts, in `scope`. */
+  /**
+   * Runs `act`, and all that it starts, in `scope`. An error of `act` is ignored if the boot has exited. Otherwise it
+   * goes to the handlers of the scope's program, or to the caller if the scope has no program.
+   */
   enter(scope: Scope, act: () => void): void {
     try {
       this.#storage.run({ owner: this, scope }, act);

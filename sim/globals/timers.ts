@@ -109,7 +109,10 @@ export class VirtualTimer {
     this.close();
   }
 
-  /** After the run, this keeps the real `clearImmediate` from counting the timer as one of its own. */
+  /**
+   * Node's real `clearImmediate` ignores an object for which this is true. A program may pass it this timer after the
+   * run, and Node would otherwise count the timer as one of its own.
+   */
   get _destroyed(): boolean {
     return this.#isClosed || this.#isExpired || this.#scopes.hasEnded;
   }
@@ -126,13 +129,13 @@ function delayOf(delay: unknown): number {
 }
 
 /**
- * Clears a timer, given itself or its number, if it is of the kind that the caller clears. Returns false if it is not a
- * virtual one.
+ * Serves `clearTimeout`, `clearInterval` and, with `clearsImmediates`, `clearImmediate`. As in Node, a timer of the
+ * other kind keeps running. Returns whether the timer is virtual; if it is not, the real function must get the call.
  */
-export function clearTimer(scopes: Scopes, timerOrNumber: unknown, isImmediate: boolean): boolean {
+export function clearTimer(scopes: Scopes, timerOrNumber: unknown, clearsImmediates: boolean): boolean {
   const timer = typeof timerOrNumber === "object" ? timerOrNumber : scopes.numberedTimers.get(Number(timerOrNumber));
   if (!(timer instanceof VirtualTimer)) return false;
-  if (VirtualTimer.isImmediate(timer) === isImmediate) timer.close();
+  if (VirtualTimer.isImmediate(timer) === clearsImmediates) timer.close();
   return true;
 }
 

@@ -1,5 +1,5 @@
 // The hosts of the simulated network (network.ts), and the directed links between them. A boot is one run of a host's
-// program, up to its next crash. Some names call a boot a "life".
+// program, up to its next crash.
 
 import { forkRandom, Internal, type Clock, type Random } from "../../runtime/index.js";
 import type { ClientEnd, Refusals, Server } from "../../labrpc/internal.js";
@@ -67,18 +67,21 @@ export class Link {
   readonly random: Random;
   /** Shares the link's bandwidth among its messages. */
   readonly pipe: Pipe;
-  /** A bandwidth limit for this link. It applies if it is lower than the one in the conditions. */
+  /** The maximum bandwidth of this link. It applies if it is lower than `bytesPerMs` in the conditions. */
   mostBytesPerMs = Infinity;
   /** Extra latency in ms that is added to every message, to model distance. */
   distanceMs = 0;
-  /** A switch that also makes the link drop all messages. `heal` does not reset it, but `healAll` does. */
+  /**
+   * Makes the link drop all messages, as a cut does. Cuts are counted, so that overlapping faults can each heal their
+   * own, whereas this is a plain switch. `heal` does not reset it, but `healAll` does.
+   */
   isBlocked = false;
   /** @internal Called when the last cut of the link has been healed. */
   [Internal.onHealed]: (() => void) | null = null;
   /** The number of calls of `cut` that no `heal` has matched yet. */
   #cuts = 0;
   /**
-   * For each `line` of `carry` that is transmitting a message, the sends that wait behind that message. An idle line
+   * For each line (see `carry`) that is transmitting a message, the sends that wait behind that message. An idle line
    * has no entry, so an empty queue still means that the line is busy.
    */
   readonly #queues = new Map<string, (() => void)[]>();
@@ -95,8 +98,11 @@ export class Link {
   }
 
   /**
-   * Calls `inFlight` once the link has transmitted `bytes`. `line` is an ordering key: messages with the same key are
-   * transmitted one after another, as on a connection.
+   * Transmits a message at the link's bandwidth.
+   *
+   * @param line Names a queue. Messages with the same name are transmitted one after another, as on a connection.
+   * @param bytes The size of the message.
+   * @param inFlight Called once the last byte has left the sender, and only the latency remains.
    */
   carry(line: string, bytes: number, inFlight: () => void): void {
     if (this.pipe.bytesPerMs === Infinity) return inFlight();
@@ -150,8 +156,8 @@ export class Host {
   /** Grows with every crash, and so identifies the current boot. */
   boot = 0;
   /**
-   * The number of the last boot that has called `recall`, or -1. Requests in flight from that boot or an earlier one
-   * are dropped.
+   * Requests in flight from the boots up to this one are dropped on arrival. It is -1 until `recall` sets it to the
+   * current boot.
    */
   recalledLife = -1;
   /** The calls that handlers of the current boot have not finished. */
@@ -221,7 +227,7 @@ export class Host {
   }
 
   /**
-   * Returns a `ClientEnd`, that is, an RPC endpoint, for the host `to`. It works until the current boot ends. If
+   * Creates an RPC endpoint (a `ClientEnd`) for calls to the host `to`. It works until the current boot is over. If
    * `isMeant` returns false when a request arrives, the host counts as down, as it does after a handshake with the
    * wrong node.
    */

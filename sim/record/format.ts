@@ -54,6 +54,7 @@ export const MESSAGE_FIELDS = {
   RequestVote: ["term", "candidate", "seq", "lastLogIndex", "lastLogTerm", "preVote", "transfer"],
   "RequestVote reply": ["term", "requestTerm", "preVote", "granted"],
   AppendEntries: ["term", "leader", "seq", "prevLogIndex", "prevLogTerm", "leaderCommit", "readContext", "entries"],
+  // Only a rejection has the two hints. `index` is then the rejected `prevLogIndex`, and otherwise the last match.
   "AppendEntries reply": ["term", "seq", "readContext", "index", "hintIndex", "hintTerm"],
   InstallSnapshot: [
     "term",
@@ -128,7 +129,7 @@ export const RoleCode = { follower: 0, precandidate: 1, candidate: 2, leader: 3 
 /** The events in the life of a program. A recorded run stores one as its index in this list. */
 export const PROGRAM_EVENTS = ["start", "signal", "exit"] as const;
 
-/** The state of a shard, as one server knows it. A recorded run follows only a single shard. */
+/** What the inspector shows of a shard, as one server knows it. A recorded run follows only a single shard. */
 export interface ShardFigures {
   /**
    * On a server of a replica group, this is "arriving", "serving", "frozen" or "gone". On a server of the shard map, it
@@ -185,12 +186,11 @@ export type StoreChange = readonly [kind: 0 | 1 | 2, key: number, text: number, 
  * The events of a run, as columns: event i is element i of every array. The table shows what `a`, `b` and `data` hold
  * for each kind of event. `a` and `b` are numbers, and are 0 if the table leaves them blank. It uses these terms:
  *
- * - An actor, such as "from" and "to", is the number of a server, or -1 - c for client c.
+ * - An actor is a server or a client. Servers are 0, 1, 2 and so on, and clients are -1, -2, -3 and so on. "from",
+ *   "to", "server" and "client" are all actors.
  * - A message is the index of its send event, and an operation is the index of its invoke event.
- * - A process is the caller's id in the history that is checked. A call outside that history has a negative id.
+ * - A process is no actor, but the `process` field of the operation in the history (../history.ts).
  * - A fault's number is an id that links its faultBegin to its faultEnd.
- *
- * An HTTP request is an invoke without key and argument. Its last text says whether the program sent or served it.
  *
  * | kind               | a        | b         | data                                                       |
  * |--------------------|----------|-----------|------------------------------------------------------------|
@@ -202,7 +202,7 @@ export type StoreChange = readonly [kind: 0 | 1 | 2, key: number, text: number, 
  * | pause, resume      | server   |           |                                                            |
  * | apply              | server   | index     | [term, text of the command, ...StoreChange[]]              |
  * | snapshot           | server   | index     |                                                            |
- * | restore            | server   | index     | [text of key, text of value, version, ...]                 |
+ * | restore            | server   | index     | for each key in turn: text of key, text of value, version  |
  * | invoke             | client   | process   | [text of function, text of key, text of the argument]      |
  * | invoke, of HTTP    | client   | process   | [text of the request, "", "", text "sent" or "served"]     |
  * | yield              | operation|           | text of what a watch has delivered                         |
@@ -213,6 +213,9 @@ export type StoreChange = readonly [kind: 0 | 1 | 2, key: number, text: number, 
  * | faultEnd           | number   |           | text                                                       |
  * | phase              |          |           | text                                                       |
  * | violation          |          |           | [text of rule, text]                                       |
+ *
+ * An HTTP request is an invoke without key and argument, whose last text says whether the program sent or served it. A
+ * call that is not part of the history has no process, so its `b` is a placeholder: -1 - `a`.
  */
 export interface EventColumns {
   readonly kind: readonly number[];

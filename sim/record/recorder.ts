@@ -2,7 +2,7 @@
 // The inspector, an HTML page, shows the record. An actor is a server or a client, identified by a number.
 //
 // A server's state is stored as `StepData`, whose keys are single letters to keep the record small. The methods marked
-// as internal serve kvraft's own test harnesses, whether their key is a plain name or a symbol of `Internal`.
+// as internal serve only kvraft's own test harnesses.
 
 import { checkOptions, concatBytes, Internal } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
@@ -279,6 +279,9 @@ export class RunRecorder {
 
   // ---- clients ------------------------------------------------------------------------------------------------------
 
+  /**
+   * Records the start of an operation of the history, and returns its number. `client` is an actor: see `clientActor`.
+   */
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number {
     const words = [f, key, describeValue(value, LONGEST_VALUE)].map((word) => this.#interner.text(word));
     const operation = this.#add(EventKind.invoke, client, process, words);
@@ -292,10 +295,9 @@ export class RunRecorder {
   }
 
   /** @internal Records the start of any call of a client, even one that is no operation of a history. */
-  call(client: number, method: string, key: string, argument: string): number {
+  call(actor: number, method: string, key: string, argument: string): number {
     const words = [method, key, argument].map((word) => this.#interner.text(word));
-    // The call has no process of the history, so it gets a negative process id that is derived from its client.
-    return this.#add(EventKind.invoke, client, -1 - client, words);
+    return this.#add(EventKind.invoke, actor, -1 - actor, words);
   }
 
   /** @internal Records the end of a call, with a description of its result. */

@@ -85,7 +85,7 @@ export class StoreReplica {
 
   /** Returns this group's state of a shard, or the published owner if this store is the shard map. */
   shard(shard: number): ShardFigures | null {
-    // The store's `slots` hold the shards that this group knows.
+    // A replica group's store keeps each shard that it knows in `slots`.
     const ownShard = this.#store.slots.get(shard);
     if (ownShard !== undefined) return { state: ownShard.state, epoch: ownShard.epoch };
 
@@ -96,7 +96,7 @@ export class StoreReplica {
     return owner ? { state: `owner ${owner.name}`, epoch } : null;
   }
 
-  /** Reads these keys of the plain store. If `keys` is null, it reads all keys, including those of shards. */
+  /** Reads these keys, which belong to no shard. If `keys` is null, it reads all keys, including those of shards. */
   #readKeysOrAll(keys: readonly string[] | null): Map<string, ReadResult> {
     if (keys !== null) return new Map(keys.map((key) => [key, this.#store.query(key)]));
     return new Map([...this.#entries()].map(({ key, value, version }) => [key, [value, version]]));
@@ -145,8 +145,8 @@ export class StoreReplica {
       if (step[0] === StepKind.txn) {
         yield* this.#keysOfSteps([...step[TxnStepAt.success], ...step[TxnStepAt.failure]]);
       } else if (step[0] === StepKind.delete && step[DeleteStepAt.rangeEnd] !== "") {
-        // Take all keys instead of applying the range's bounds, because the order of keys depends on the cluster
-        // version.
+        // Listing too many keys is harmless, so take them all. Applying the range's bounds would need the store's order
+        // of keys, which differs between cluster versions.
         yield* this.#keysWithPrefix("");
       } else if (step[0] !== StepKind.range) {
         yield fromByteString(step[StepAt.key]);
