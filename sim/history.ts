@@ -225,8 +225,9 @@ export function validateEvent(event: unknown, where: string): asserts event is H
   }
   if (!Number.isFinite(time)) throw wrong("time", time, "a number of nanoseconds");
 
-  const shapes = type === "invoke" ? ARGUMENT_SHAPES : type === "ok" ? RESULT_SHAPES : undefined;
-  const shape = shapes?.[f as HistoryFunction];
+  if (type === "fail" || type === "info") return;
+  const shapes = type === "invoke" ? ARGUMENT_SHAPES : RESULT_SHAPES;
+  const shape = shapes[f as HistoryFunction];
   if (shape && !shape.is(value)) throw wrong(`value of ${type as string} ${f as string}`, value, shape.words);
 }
 
@@ -272,10 +273,16 @@ export class HistoryRecorder {
   }
 
   invoke(process: number, f: HistoryFunction, key: string, value?: HistoryValue): HistoryToken {
-    const number = this.#processOf.get(process) ?? this.#registerCaller(process);
-    const event = { process: number, type: "invoke", f, key, value, time: this.#now() } as const;
+    const caller = process;
+    const currentProcess = this.#processOf.get(caller) ?? this.#registerCaller(caller);
+    const event = { process: currentProcess, type: "invoke", f, key, value, time: this.#now() } as const;
     this.events.push(event);
-    if (this.#log) this.#logNumberOf.set(event, this.#log.invoke(-1 - process, number, f, key, value));
+
+    if (this.#log) {
+      const clientInLog = -1 - caller;
+      const logNumber = this.#log.invoke(clientInLog, currentProcess, f, key, value);
+      this.#logNumberOf.set(event, logNumber);
+    }
     return event;
   }
 
@@ -296,7 +303,7 @@ export class HistoryRecorder {
   info(token: HistoryToken, value = token.value): void {
     this.#complete(token, "info", value);
     const caller = this.#callerOf.get(token.process) as number;
-    this.#processOf.set(caller, this.#assignProcess(caller, this.#nextUnusedProcess));
+    this.#assignProcess(caller, this.#nextUnusedProcess);
   }
 
   #complete(token: HistoryToken, type: "ok" | "fail" | "info", value?: HistoryValue, revision?: number): void {
@@ -306,18 +313,18 @@ export class HistoryRecorder {
     this.#log?.return(this.#logNumberOf.get(token) as number, type, value);
   }
 
-  /** Registers a new caller. It keeps its own number unless that has been assigned to another caller. */
-  #registerCaller(process: number): number {
-    const number = this.#assignProcess(process, this.#callerOf.has(process) ? this.#nextUnusedProcess : process);
-    this.#processOf.set(process, number);
-    return number;
+  /** Gives a new caller its first process number, and returns that. It is the caller's own number, if that is free. */
+  #registerCaller(caller: number): number {
+    const isTaken = this.#callerOf.has(caller);
+    const process = isTaken ? this.#nextUnusedProcess : caller;
+    this.#assignProcess(caller, process);
+    return process;
   }
 
-  /** Marks a process number as used by `caller`, and returns the number. */
-  #assignProcess(caller: number, number: number): number {
-    this.#callerOf.set(number, caller);
-    this.#nextUnusedProcess = Math.max(this.#nextUnusedProcess, number + 1);
-    return number;
+  #assignProcess(caller: number, process: number): void {
+    this.#processOf.set(caller, process);
+    this.#callerOf.set(process, caller);
+    this.#nextUnusedProcess = Math.max(this.#nextUnusedProcess, process + 1);
   }
 
   #now(): number {

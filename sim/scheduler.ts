@@ -49,8 +49,8 @@ export interface SchedulerOptions {
   readonly main: () => Promise<unknown>;
   /** Describes the operations that wait. */
   readonly waiting: () => string[];
-  /** Describes the last calls that a simulated network could not serve. This is unrelated to `GuardedRun.refusal`. */
-  readonly refusals?: () => string[];
+  /** Describes the last calls that a simulated network could not serve. */
+  readonly unservedCalls?: () => string[];
   readonly checkStall: ((nowMs: number) => void) | undefined;
   readonly onEnd: (outcome: Outcome) => void;
 }
@@ -87,8 +87,9 @@ export class Scheduler implements GuardedRun {
   readonly clock: VirtualClock;
   readonly scopes: Scopes | null;
   readonly rejections = new Map<unknown, unknown>();
-  refusal: SimulationGuardError | undefined;
+  firstStubError: SimulationGuardError | undefined;
   readonly #options: SchedulerOptions;
+  readonly #isStrict: boolean;
   /** With virtual globals, this hook fails the run if simulated code starts real asynchronous work, such as I/O. */
   readonly #realIoHook: AsyncHook | null;
   /** Undefined until the run has passed or failed. */
@@ -114,6 +115,7 @@ export class Scheduler implements GuardedRun {
     this.#options = options;
     this.clock = options.clock;
     this.scopes = options.scopes;
+    this.#isStrict = options.scopes === null;
     this.#nextPauseMs = options.pace?.everyMs ?? Infinity;
     this.#realIoHook = this.scopes && realWorkHook(this.scopes);
     if (this.scopes !== null) this.scopes.fail = (error) => this.#failOrWarn(error);
@@ -185,7 +187,10 @@ export class Scheduler implements GuardedRun {
     };
 
     let result: Promise<unknown> | undefined;
-    const start = (): void => void (result = this.#options.main());
+    // `enter` does not pass on a return value.
+    const start = (): void => {
+      result = this.#options.main();
+    };
     try {
       if (this.scopes === null) {
         start();
@@ -204,7 +209,7 @@ export class Scheduler implements GuardedRun {
     const { trace, limitMs, pace, waiting } = this.#options;
 
     // End the run if it has passed or failed.
-    const isCheckDue = this.scopes !== null || trace.events === this.#nextRejectionCheck;
+    const isCheckDue = !this.#isStrict || trace.events === this.#nextRejectionCheck;
     if (isCheckDue && this.#outcome === undefined) this.#checkRejections();
     this.#stepsTaken++;
     if (this.#outcome !== undefined) return this.#finishOnceDrained();
@@ -226,7 +231,7 @@ export class Scheduler implements GuardedRun {
 
     // The event is past the time limit. An unhandled rejection takes precedence over the timeout.
     this.#checkRejections();
-    this.fail(new SimulationTimeout(limitMs, waiting(), this.#options.refusals?.()));
+    this.fail(new SimulationTimeout(limitMs, waiting(), this.#options.unservedCalls?.()));
   };
 
   #run(event: SimEvent): void {
@@ -245,10 +250,10 @@ export class Scheduler implements GuardedRun {
     this.#nextRejectionCheck = this.#options.trace.events + REJECTION_CHECK_EVENTS;
     if (this.rejections.size === 0) return;
     const [error] = this.rejections.values();
-    // In strict mode the run has gone on after the rejection, which is then the likely cause of main's error. `fail`
-    // keeps only the first failure, so main's error is cleared to let the rejection replace it.
-    if (this.#mainHasFailed && this.scopes === null) this.#outcome = undefined;
     this.fail(error);
+    // In strict mode the run has gone on after the rejection. If `main` has failed meanwhile, the rejection came first
+    // and is the likely cause, so it replaces main's error.
+    if (this.#isStrict && this.#mainHasFailed) this.#outcome = { ok: false, error };
   }
 
   #pause(pace: Pace): void {
@@ -282,7 +287,7 @@ export class Scheduler implements GuardedRun {
   }
 
   #onWokenFromOutside(): void {
-    if (this.scopes === null) {
+    if (this.#isStrict) {
       this.#wasWokenFromOutside = true;
     } else {
       this.fail(new KvraftError("NOT_DETERMINISTIC", WOKEN_FROM_OUTSIDE));
@@ -290,12 +295,13 @@ export class Scheduler implements GuardedRun {
   }
 
   /**
-   * An uncaught exception interrupts Node's tick queue. The remaining ticks may throw too, so they must still run under
-   * the guard. So after a failure, the first call only sets the flag, and the next call finishes the run, unless
-   * another failure has cleared the flag again. The batch's last callback finishes the run in any case.
+   * Finishes the run, unless it has failed since the last step. An uncaught exception interrupts Node's tick queue, and
+   * the remaining ticks may throw too, so they must still run under the guard.
    */
   #finishOnceDrained(): void {
-    if (this.#areTicksDrained || this.#stepsTaken === this.#batchSize + SPARE_STEPS) this.#finish();
+    const isLastStep = this.#stepsTaken === this.#batchSize + SPARE_STEPS;
+    if (this.#areTicksDrained || isLastStep) return this.#finish();
+    // Node runs the remaining ticks before the next step.
     this.#areTicksDrained = true;
   }
 
@@ -309,10 +315,11 @@ export class Scheduler implements GuardedRun {
     const outcome = this.#outcome as Outcome;
     if (this.#wasWokenFromOutside) emitWarning(`seed ${seed}: ${WOKEN_FROM_OUTSIDE}`);
     // If a stub of the guard has thrown, but the run has not failed with that error, the program has swallowed it.
-    if (this.refusal !== undefined && (outcome.ok || outcome.error !== this.refusal)) {
+    const stubError = this.firstStubError;
+    if (stubError !== undefined && (outcome.ok || outcome.error !== stubError)) {
       const advice = 'or pass { globals: "virtual" } to simulate';
       emitWarning(
-        `seed ${seed}: the program has caught this error, and may have skipped its work: ${this.refusal.message}, ${advice}`,
+        `seed ${seed}: the program has caught this error, and may have skipped its work: ${stubError.message}, ${advice}`,
       );
     }
     onEnd(outcome);

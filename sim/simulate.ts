@@ -84,10 +84,9 @@ export interface SimulateOptions {
  * - Rejects with SimulationDeadlock if `main` waits and no timer is left, and with SimulationTimeout at `limitMs`.
  * - Timers due at the same time run in the order in which they were set; between two events all promises settle and all
  *   `process.nextTick` callbacks run.
- * - Code takes no time, with one exception, which keeps a loop over a network without delay from stopping the clock. In
- *   a chain of events without delay, each set off by the one before, every event after the first 1,000 takes a
- *   millisecond. With virtual globals, that cost starts near zero and grows slowly to a millisecond, so 20,000 turns of
- *   `setImmediate` take half a second.
+ * - Code takes no time, so an endless chain of events without delay would stop the clock. To prevent that, each event
+ *   after the first 1,000 of such a chain takes a millisecond. With virtual globals, that cost starts near zero and
+ *   grows slowly to a millisecond, so 20,000 turns of `setImmediate` take half a second.
  * - Several simulations may run at once in a process; they do not affect each other.
  *
  * @example
@@ -98,21 +97,10 @@ export interface SimulateOptions {
  */
 export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime) => Promise<T>): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    const args = {
-      seed: argument(options?.seed, "a safe integer", Number.isSafeInteger(options?.seed)),
-      main: argument(main, "a function", typeof main === "function"),
-    };
-    // `withArguments` returns its callback's result. If an argument is wrong, it adds the right usage to the error. The
-    // random source is created inside the callback, because its constructor is what checks the seed.
-    const random = withArguments("simulate({ seed }, async (runtime) => { ... })", args, () => {
-      checkSimulateOptions(options);
-      if (!args.main.isValid) throw mustBe("main", args.main.expected, main);
-      return new SeededRandom(options.seed);
-    });
-
+    const random = checkArgumentsAndSeed(options, main);
     const { seed, limitMs = Infinity, pace, signal } = options;
-    // The argument is the number of events over which the cost in a long chain grows to a millisecond: 1 means at once.
-    const clock = new VirtualClock(options.globals === "virtual" ? VIRTUAL_GLOBALS_RAMP : 1);
+    const eventsUntilFullCost = options.globals === "virtual" ? VIRTUAL_GLOBALS_RAMP : 1;
+    const clock = new VirtualClock(eventsUntilFullCost);
     const trace = new Trace();
     const waitReporters = new Set<WaitReporter>();
     const runtime: SimRuntime = new Simulation(clock, random, trace, waitReporters);
@@ -153,11 +141,25 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
       signal,
       main: () => main(runtime),
       waiting,
-      // A simulated network's reporter also lists the last calls that the network could not serve.
-      refusals: () => refusalsOf(waitReporters),
+      // A simulated network registers a reporter too, and attaches to it the last calls that it could not serve.
+      unservedCalls: () => refusalsOf(waitReporters),
       checkStall: options.limitMs === undefined ? stallCheck(seed, waitReporters) : undefined,
       onEnd,
     }).start();
+  });
+}
+
+/** Checks the arguments of `simulate`, and returns the seeded random source, whose constructor checks the seed. */
+function checkArgumentsAndSeed(options: SimulateOptions, main: unknown): SeededRandom {
+  const args = {
+    seed: argument(options?.seed, "a safe integer", Number.isSafeInteger(options?.seed)),
+    main: argument(main, "a function", typeof main === "function"),
+  };
+  // If one of `args` is wrong, `withArguments` adds the right usage to the error that its callback throws.
+  return withArguments("simulate({ seed }, async (runtime) => { ... })", args, () => {
+    checkSimulateOptions(options);
+    if (!args.main.isValid) throw mustBe("main", args.main.expected, main);
+    return new SeededRandom(options.seed);
   });
 }
 

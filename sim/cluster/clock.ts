@@ -53,7 +53,8 @@ export class MachineClock {
     const rawNow = this.#rawNow();
     // `now` is ahead of the raw time after a backward jump, or while the CPU is busy. The wall clock then shows the raw
     // time. A lead of less than 1 ms is taken for a rounding error.
-    return (now - rawNow < 1 ? now : rawNow) + this.#totalSuspendedMs();
+    const agreesWithRaw = now - rawNow < 1;
+    return (agreesWithRaw ? now : rawNow) + this.#totalSuspendedMs();
   }
 
   /** @internal Returns the total time for which the machine has been suspended. */

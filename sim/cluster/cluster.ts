@@ -45,7 +45,10 @@ export class Cluster<M extends Machine = Machine> {
     if (cutRecorder === undefined) return;
     const known = all.filter((direction) => this.#isServerPair(direction));
     cutRecorder.cut(known);
-    for (const direction of known) this.link(...direction)[Internal.onHealed] = () => cutRecorder.heal(direction);
+    for (const direction of known) {
+      const link = this.link(...direction);
+      link[Internal.onHealed] = () => cutRecorder.heal(direction);
+    }
   }
 
   heal(ways: readonly Direction[]): void {
@@ -142,7 +145,8 @@ export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster
   checkOptions("startCluster", options, ["servers", "conditions", "disk", "processor", "observer", "recorder", "run"]);
   const { servers, conditions = {}, disk = {}, recorder, processor, run } = options;
   checkOptions("the processor of startCluster", processor, ["bytesPerMs"]);
-  const { observer = recorder ? new MessageRecorder(recorder) : {} } = options;
+  let { observer } = options;
+  if (observer === undefined) observer = recorder ? new MessageRecorder(recorder) : {};
   const network = new LinkNetwork(runtime, { conditions, observer });
   const context = { runtime, network, servers, disk, processor };
   const cluster = new Cluster(network, servers, (server) => new ProgramMachine(server, context, run, recorder));

@@ -169,18 +169,22 @@ export abstract class Machine {
       },
     );
 
-    // If the run gets stuck, its error lists what this machine waits for. The reporter's `waitedMs` property tells the
-    // stall detector how long the oldest of those calls has waited.
+    runtime.describeWaiting?.(this.#makeWaitReporter());
+  }
+
+  /** Returns the function that describes all that this machine waits for. */
+  #makeWaitReporter(): WaitReporter {
     const describe: WaitReporter = () =>
       [...this.#waitReporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`);
+    // The stall detector (../stall.ts) asks each reporter, through this property, how long its oldest call has waited.
     describe[Internal.waitedMs] = () => longestWaitMs(this.#waitReporters);
-    runtime.describeWaiting?.(describe);
+    return describe;
   }
 
   #makeRunningGate(): ((act: () => void) => void) | null {
     const { processor } = this;
-    // Without a CPU model, a gate only has to enter the scope. If `#scopes` is null too, the result is null.
-    if (processor === null) return this.#scopes && ((act) => this.#runInScope(act));
+    if (processor === null && this.#scopes === null) return null;
+    if (processor === null) return (act) => this.#runInScope(act);
     // The machine may have been paused by the time its CPU is free.
     return (act) => processor.run(() => (this.isPaused ? this.#hold(act) : this.#runInScope(act)));
   }
@@ -209,7 +213,7 @@ export abstract class Machine {
 
   /** @internal Called when the program calls `process.exit`, which only virtual globals allow. */
   protected [Internal.exit](code: number): void {
-    this.crash(false);
+    this.crash(/* power */ false);
     if (code !== 0) this.#scopes?.fail(exitError(this.host.name, code));
   }
 
@@ -225,7 +229,6 @@ export abstract class Machine {
     const clock = this.clock.beginLife();
     const suspendedAtBootMs = this.clock.suspendedMs();
     const reporters = this.#waitReporters;
-    let served: Service[] = [];
     const process: Process = {
       clock,
       // A real runtime calls `fn` at the end of the event loop's turn. Here it runs after the work that is queued for
@@ -239,14 +242,7 @@ export abstract class Machine {
       disk: this.disk.mount(),
       sockets: socketsOf(host),
       servers: Array.from({ length: this.#servers }, (_, to) => host.end(serverName(to))),
-      serve: (...services) => {
-        if (this.boot !== boot) return;
-        const kept = served.filter((earlier) => !services.some(({ name }) => name === earlier.name));
-        served = services.length === 0 ? [] : [...kept, ...services];
-        const keepsEarlierService = served.length > services.length;
-        if (keepsEarlierService) warnOfSecondServe();
-        host.serve(new Server(...served));
-      },
+      serve: this.#makeServe(boot),
       describeWaiting: (reporter) => {
         reporters.add(reporter);
         return () => void reporters.delete(reporter);
@@ -267,6 +263,19 @@ export abstract class Machine {
     }
 
     this.#runInScope(() => this.run(process));
+  }
+
+  /** Returns `Process.serve` for one boot. */
+  #makeServe(boot: number): Process["serve"] {
+    let served: Service[] = [];
+    return (...services) => {
+      if (this.boot !== boot) return;
+      const kept = served.filter((earlier) => !services.some(({ name }) => name === earlier.name));
+      served = services.length === 0 ? [] : [...kept, ...services];
+      const keepsEarlierService = served.length > services.length;
+      if (keepsEarlierService) warnOfSecondServe();
+      this.host.serve(new Server(...served));
+    };
   }
 
   /**

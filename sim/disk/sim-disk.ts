@@ -32,6 +32,9 @@ interface SimDirectory {
 /** A file's `writeSynced` writes and syncs in one operation. It may leave this many zeros after the end of its data. */
 const PADDING_BYTES = 64;
 
+/** The kind of the operations on metadata, such as `rename`, `size` and `close`. */
+const METADATA: DiskOperation = "names";
+
 /**
  * The disk of one simulated machine. A write is visible immediately and durable after a sync. A directory entry is
  * durable after a sync of its directory.
@@ -66,15 +69,14 @@ export class SimDisk {
   constructor(runtime: Runtime, options: SimDiskOptions = {}) {
     checkOptions("SimDisk", options, ["latencyMs", "latency", "blockBytes", "bytesPerMs", "writesSynced", "gate"]);
     const { latencyMs = [0, 0], blockBytes = 4096 } = options;
-    const [first, second] = latencyMs;
-    if (!(first >= 0 && second >= first)) {
+    const [minMs, maxMs] = latencyMs;
+    if (!(minMs >= 0 && maxMs >= minMs)) {
       throw new InvalidArgumentError(`latencyMs must be a pair of milliseconds in order, not ${latencyMs.join(", ")}`);
     }
     if (!(blockBytes >= 1)) throw new InvalidArgumentError(`blockBytes must be at least 1, not ${blockBytes}`);
 
     this.#runtime = runtime;
     this.#random = forkRandom(runtime.random, "disk");
-    const [minMs, maxMs] = latencyMs;
     this.#latency = options.latency ?? (() => (maxMs > 0 ? minMs + this.#random.next() * (maxMs - minMs) : 0));
     this.#gate = options.gate ?? ((complete) => complete());
     this.#blockBytes = blockBytes;
@@ -189,8 +191,7 @@ export class SimDisk {
   /** Returns the disk for a process that is starting. The handle stops working after a power loss or a kill. */
   mount(): Disk {
     const boot = this.#boot;
-    // "names" is the kind of every metadata operation, including a file's `size` and `close`.
-    const onMetadata = <T>(begin: () => T): Promise<T> => this.#operation(boot, "names", begin);
+    const onMetadata = <T>(begin: () => T): Promise<T> => this.#operation(boot, METADATA, begin);
     const disk: Disk = {
       makeDirectory: (path) => onMetadata(() => this.#makeDirectory(withSlashes(path))),
       list: (directory) => onMetadata(() => this.#list(withSlashes(directory))),
@@ -205,7 +206,9 @@ export class SimDisk {
     };
 
     // Storage finds this hidden property on the disk, and uses it to check that a path still leads to an open file.
-    const probe: FileProbe = { disk, names: async (path, file) => this.#inode(path) === this.#inodes.get(file) };
+    const leadsTo = async (path: string, file: DiskFile): Promise<boolean> =>
+      this.#inode(path) === this.#inodes.get(file);
+    const probe: FileProbe = { disk, names: leadsTo };
     return Object.defineProperty(disk, Internal.probe, { value: probe });
   }
 
@@ -300,7 +303,7 @@ export class SimDisk {
 
   #file(inode: Inode, boot: number): DiskFile {
     return {
-      size: () => this.#operation(boot, "names", () => inode.seen.size),
+      size: () => this.#operation(boot, METADATA, () => inode.seen.size),
       read: (position, length) => {
         const begin = (): Uint8Array => read(inode, position, position + length);
         return this.#operation(boot, "read", begin, /* onComplete */ undefined, bytesRead);
@@ -318,7 +321,7 @@ export class SimDisk {
       }),
       sync: () => this.#sync(inode, boot),
       truncate: (size) => this.#operation(boot, "write", () => inode.change({ kind: "truncate", size })),
-      close: () => this.#operation(boot, "names", () => {}),
+      close: () => this.#operation(boot, METADATA, () => {}),
     };
   }
 
@@ -328,9 +331,11 @@ export class SimDisk {
 
     let count = bytes.length;
     if (capacityBytes < Infinity) {
-      const freeBytes = capacityBytes - this[Internal.usedBytes] + Math.max(0, inode.seen.size - position);
-      if (freeBytes <= 0) throw fault("ENOSPC", "no space left on device, write");
-      count = Math.min(count, freeBytes);
+      // Overwriting the rest of the file takes no new space.
+      const overwritableBytes = Math.max(0, inode.seen.size - position);
+      const writableBytes = capacityBytes - this[Internal.usedBytes] + overwritableBytes;
+      if (writableBytes <= 0) throw fault("ENOSPC", "no space left on device, write");
+      count = Math.min(count, writableBytes);
     }
     if (shortWriteRate > 0 && this.#random.next() < shortWriteRate) count = this.#random.int(1, count);
 
@@ -391,7 +396,11 @@ export class SimDisk {
     return () => {
       if (!fails) return inode.settle(count);
       // The kernel reports the error once and marks the pages clean: they stay readable, but no later sync writes them.
-      for (const change of inode.pending.splice(0, count)) if (this.#random.next() < 0.5) inode.durable.apply(change);
+      const abandoned = inode.pending.splice(0, count);
+      for (const change of abandoned) {
+        const hasReachedDisk = this.#random.next() < 0.5;
+        if (hasReachedDisk) inode.durable.apply(change);
+      }
       throw fault("EIO", "i/o error, fdatasync");
     };
   }
@@ -451,7 +460,12 @@ export class SimDisk {
   #loseUnsyncedNames(directory: SimDirectory): void {
     const { pending, durable } = directory;
     const roll = this.#random.next();
-    const count = roll < 1 / 3 ? 0 : roll < 2 / 3 ? pending.length : this.#random.int(0, pending.length);
+    let count = 0;
+    if (roll >= 2 / 3) {
+      count = this.#random.int(0, pending.length);
+    } else if (roll >= 1 / 3) {
+      count = pending.length;
+    }
     for (const change of pending.slice(0, count)) change(durable);
     directory.pending = [];
     directory.seen = new Map(durable);

@@ -1,7 +1,7 @@
 // Wraps `process.exit`, `process.kill` and the listeners of signals. In a simulation with virtual globals, they act on
 // the simulated machine whose code calls them, not on the test's process.
 //
-// Each wrapper hands its calls to an `Answer` (wrap.ts): a handler that either serves the call itself, or calls
+// Each wrapper hands its calls to a `Handler` (wrap.ts), which either serves the call itself, or calls
 // `proceed` to reach the function that was wrapped. Wrappers can stack up: if a library wraps one of these wrappers,
 // the next run wraps the library's function in turn.
 
@@ -11,7 +11,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { getOrMake } from "../../runtime/index.js";
 import { isUnwinding, type Scope, type Scopes, type WrappedCall } from "./scope.js";
 import { SIGNALS } from "./signals.js";
-import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
+import { ifSimulated, wrap, type Handler, type CallingRun } from "./wrap.js";
 
 // The listener methods of `process`. For a signal, they act on an emitter of the calling machine's own.
 /** These change only the machine's own listeners. */
@@ -20,6 +20,9 @@ const OWN_ONLY = ["on", "once", "addListener", "prependListener", "prependOnceLi
 const OWN_AND_REAL = ["off", "removeListener"] as const;
 const READING = ["listeners", "rawListeners", "listenerCount"] as const;
 type ListenerMethod = (typeof OWN_ONLY | typeof OWN_AND_REAL | typeof READING)[number];
+
+/** Serves a call that simulated code has made. `scopes` is its run. */
+type SimulatedHandler = (call: WrappedCall, scopes: Scopes) => unknown;
 
 /** These do not end a Node process that has no listener for them. */
 export const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGURG", "SIGUSR1", "SIGWINCH"]);
@@ -49,13 +52,14 @@ const isSignal = (event: unknown): event is NodeJS.Signals =>
 
 /**
  * Wraps each function of `process` that is not wrapped now. Others replace them too: vitest puts the real `exit` back
- * after each test file, and signal-exit the real `emit`. A test's mock stays.
+ * after each test file, and signal-exit the real `emit`. A function that a mocking library has replaced is left alone.
  */
 export function installVirtualProcess(callingRun: CallingRun): void {
   let hasChanged = false;
-  for (const [name, answer] of answersFor(callingRun)) {
-    // Unless the function is a wrapper already, `wrap` replaces it. `wrap` returns false if it leaves a mock in place.
-    if (wrappers.has(Reflect.get(process, name)) || !wrap(process, name, answer)) continue;
+  for (const [name, handler] of handlersFor(callingRun)) {
+    if (wrappers.has(Reflect.get(process, name))) continue;
+    const isWrapped = wrap(process, name, handler);
+    if (!isWrapped) continue;
     wrappers.add(Reflect.get(process, name));
     hasChanged = true;
   }
@@ -63,39 +67,61 @@ export function installVirtualProcess(callingRun: CallingRun): void {
 }
 
 /** Yields the name of each function of `process` to wrap, with its handler. */
-function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: Answer]> {
-  // Limits `answer` to the calls that simulated code makes for a signal, and that no outer wrapper has handled.
-  const onlyForSignals = (name: string, answer: (call: WrappedCall, scopes: Scopes) => unknown): Answer => {
-    const simulated = ifSimulated(callingRun, answer);
-    return (call) => {
-      const [signal] = call.args;
-      if (!isSignal(signal) || callInProgress === `${name} ${signal}`) return call.proceed();
-      return simulated({ ...call, proceed: () => forward(`${name} ${signal}`, call) });
-    };
-  };
-
+function* handlersFor(callingRun: CallingRun): Generator<[name: string, handler: Handler]> {
   // If a test has stubbed `exit` or `kill`, the stub must get its calls, but it may pass them on to Node's function. So
-  // the call is caught further in: Node's `exit` first emits the event "exit", and Node's `kill` calls `process._kill`.
-  yield ["exit", ifSimulated(callingRun, isStub("exit") ? (call) => forward("exit", call) : exit)];
+  // the call is caught further in.
+  if (isStub("exit")) {
+    // Node's `exit` first emits the event "exit". Marking the call as in progress lets `emitHandler` catch it there.
+    yield ["exit", ifSimulated(callingRun, (call) => proceedMarkedAs("exit", call))];
+  } else {
+    yield ["exit", ifSimulated(callingRun, exit)];
+  }
   if (isStub("kill")) {
+    // Node's `kill` calls `process._kill`.
     yield ["_kill", ifSimulated(callingRun, rawKill)];
   } else {
     yield ["kill", ifSimulated(callingRun, kill)];
   }
 
   for (const name of [...OWN_ONLY, ...READING]) {
-    yield [name, onlyForSignals(name, (call, scopes) => callOnOwnListeners(name, call, scopes))];
+    yield [name, onlyForSignals(callingRun, name, (call, scopes) => callOnOwnListeners(name, call, scopes))];
   }
   for (const name of OWN_AND_REAL) {
-    // The first call returns `process`, which is truthy, so the real method always runs too.
-    yield [name, onlyForSignals(name, (call, scopes) => callOnOwnListeners(name, call, scopes) && call.proceed())];
+    const removeFromBoth: SimulatedHandler = (call, scopes) => {
+      callOnOwnListeners(name, call, scopes);
+      return call.proceed();
+    };
+    yield [name, onlyForSignals(callingRun, name, removeFromBoth)];
   }
+  yield ["emit", emitHandler(callingRun)];
+}
 
-  // `emit` has three special cases. It swallows the report of an error that the simulator threw only to stop code. It
-  // turns the start of a real exit into a simulated one. And it sends a signal to every machine.
-  const emit = onlyForSignals("emit", emitEverywhere);
-  const emitExit = ifSimulated(callingRun, cancelRealExit);
-  yield ["emit", (call) => reportsUnwinding(call) || (beginsRealExit(call) ? emitExit(call) : emit(call))];
+function emitHandler(callingRun: CallingRun): Handler {
+  const emitSignal = onlyForSignals(callingRun, "emit", emitEverywhere);
+  const exitMachineInstead = ifSimulated(callingRun, cancelRealExit);
+  return (call) => {
+    // Returning true tells Node that a listener has handled the error.
+    if (reportsUnwinding(call)) return true;
+    if (beginsRealExit(call)) return exitMachineInstead(call);
+    return emitSignal(call);
+  };
+}
+
+/**
+ * Limits `handler`, which serves the method `name`, to the calls that simulated code makes for a signal. All other
+ * calls proceed.
+ */
+function onlyForSignals(callingRun: CallingRun, name: string, handler: SimulatedHandler): Handler {
+  const handleIfSimulated = ifSimulated(callingRun, handler);
+  return (call) => {
+    const [signal] = call.args;
+    if (!isSignal(signal)) return call.proceed();
+
+    // If wrappers have stacked up, only the outermost handles the call. It marks the call for the inner ones.
+    const mark = `${name} ${signal}`;
+    if (callInProgress === mark) return call.proceed();
+    return handleIfSimulated({ ...call, proceed: () => proceedMarkedAs(mark, call) });
+  };
 }
 
 /**
@@ -107,11 +133,14 @@ function isStub(name: "exit" | "kill"): boolean {
   if (typeof present !== "function" || wrappers.has(present)) return false;
 
   const source = Function.prototype.toString.call(present);
-  if (!source.includes("[native code]")) return !STANDARD_SOURCE.test(source);
-
-  // The function shows no source, so only its name is left to judge by. A wrapper from another copy of this module is
-  // no stub, and neither is a bound standard function, such as "bound exit". Any other bound function is a stub.
-  return present.name.startsWith("bound ") && !present.name.endsWith(name);
+  const hidesSource = source.includes("[native code]");
+  if (hidesSource) {
+    // Only the name is left to judge by. An unbound function is a wrapper from another copy of this module.
+    const isBound = present.name.startsWith("bound ");
+    const hasStandardName = present.name.endsWith(name);
+    return isBound && !hasStandardName;
+  }
+  return !STANDARD_SOURCE.test(source);
 }
 
 /**
@@ -135,9 +164,9 @@ function rawKill(call: WrappedCall, scopes: Scopes): unknown {
 }
 
 /** Passes a call on to the wrapped function, and marks it as in progress meanwhile. */
-function forward(what: string, { proceed }: WrappedCall): unknown {
+function proceedMarkedAs(mark: string, { proceed }: WrappedCall): unknown {
   const outer = callInProgress;
-  callInProgress = what;
+  callInProgress = mark;
   try {
     return proceed();
   } finally {

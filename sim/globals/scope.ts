@@ -55,7 +55,15 @@ export type StandIns = ReadonlyMap<object, Readonly<Record<string, (call: Wrappe
  * resources, so a storage for each run would pile up property names. The first run creates the storage, because a
  * browser can load this module but has no AsyncLocalStorage.
  */
-let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
+let storage: ScopeStorage | undefined;
+
+type ScopeStorage = AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }>;
+
+function sharedStorage(): ScopeStorage {
+  storage ??= new AsyncLocalStorage();
+  return storage;
+}
+
 /** The number of runs that have not been garbage-collected. */
 let reachableRuns = 0;
 
@@ -64,7 +72,8 @@ let reachableRuns = 0;
  * down every promise. The end of a run would be too early: its code can still wake up as long as the run is reachable.
  */
 const collectedRuns = new FinalizationRegistry(() => {
-  if (--reachableRuns === 0) storage?.disable();
+  reachableRuns--;
+  if (reachableRuns === 0) storage?.disable();
 });
 
 const unwinding = new WeakSet<object>();
@@ -88,10 +97,10 @@ export function enteredScopes(): Scopes | null {
   const entered = storage?.getStore();
   if (entered === undefined) return null;
 
-  // If the run's `main` has registered a hook of node:test, the hook runs later in `main`'s scope. After the end of the
-  // run, such code counts as the test's own and not as simulated.
+  // A hook of node:test, such as `after`, runs in the scope in which it was registered, but belongs to the test.
   const { owner, scope } = entered;
-  return owner.hasEnded && owner.hasTestHooks && scope === owner.main ? null : owner;
+  const mayBeTestHook = owner.hasTestHooks && scope === owner.main;
+  return owner.hasEnded && mayBeTestHook ? null : owner;
 }
 
 /** Runs `act`, and all that it starts, outside any simulation. */
@@ -125,7 +134,7 @@ export class Scopes {
   readonly realWork: (() => Promise<unknown>)[] = [];
   /** Fails the run. Its scheduler sets this. */
   fail: (error: Error) => void = () => {};
-  readonly #storage = (storage ??= new AsyncLocalStorage());
+  readonly #storage = sharedStorage();
   readonly #exited = new WeakSet<Scope>();
 
   constructor(main: Omit<Scope, "isAlive" | "exit">) {

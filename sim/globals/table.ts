@@ -40,7 +40,7 @@ export interface GlobalFunction {
   readonly virtual: Virtual;
 }
 
-export const CLOCK = "runtime.clock.now()";
+export const CLOCK_ADVICE = "runtime.clock.now()";
 const TIMER = "runtime.clock.setTimeout(fn, ms) or runtime.clock.sleep(ms)";
 const RANDOM = "runtime.random.next() or runtime.random.int(lo, hi)";
 const DEADLINE = "an AbortController and runtime.clock.setTimeout(fn, ms)";
@@ -86,13 +86,13 @@ function functionsOf(
 }
 
 export const GLOBAL_FUNCTIONS: readonly GlobalFunction[] = [
-  functionsOf(Date, "Date.", CLOCK, { now: (scopes) => scopes.current.timeOfDay() }),
-  functionsOf(performance, "performance.", CLOCK, {
+  functionsOf(Date, "Date.", CLOCK_ADVICE, { now: (scopes) => scopes.current.timeOfDay() }),
+  functionsOf(performance, "performance.", CLOCK_ADVICE, {
     now: (scopes) => INITIAL_PERFORMANCE_MS + scopes.current.clock.now(),
   }),
   functionsOf(temporal?.Now ?? {}, "Temporal.Now.", null, TEMPORAL_NOW),
-  functionsOf(process.hrtime, "process.hrtime.", CLOCK, { bigint: uptimeNs }),
-  functionsOf(process, "process.", CLOCK, { hrtime, uptime: (scopes) => uptimeMs(scopes) / 1000 }),
+  functionsOf(process.hrtime, "process.hrtime.", CLOCK_ADVICE, { bigint: uptimeNs }),
+  functionsOf(process, "process.", CLOCK_ADVICE, { hrtime, uptime: (scopes) => uptimeMs(scopes) / 1000 }),
 
   functionsOf(Math, "Math.", RANDOM, { random: (scopes) => scopes.current.random.next() }),
   // The getRandomValues of node:crypto calls this one.

@@ -8,21 +8,21 @@ import type { Scopes, WrappedCall } from "./scope.js";
 /** Returns the run with virtual globals whose code is calling, or null. That run may have ended. */
 export type CallingRun = () => Scopes | null;
 
-export type Answer<This = unknown> = (call: WrappedCall<This>) => unknown;
+export type Handler<This = unknown> = (call: WrappedCall<This>) => unknown;
 
 type Callable = ((...args: unknown[]) => unknown) & { mock?: unknown; isSinonProxy?: unknown };
 
 /**
- * Lets `answer` serve the calls of a function. Returns false if it is absent, or a test's mock, which must keep its
+ * Lets `handler` serve the calls of a function. Returns false if it is absent, or a test's mock, which must keep its
  * calls.
  */
-export function wrap<This>(holder: object, key: string, answer: Answer<This>): boolean {
+export function wrap<This>(holder: object, key: string, handler: Handler<This>): boolean {
   const real = Reflect.get(holder, key) as Callable | undefined;
   if (typeof real !== "function" || real.mock !== undefined || real.isSinonProxy === true) return false;
   const apply = (target: Callable, self: This, args: unknown[]): unknown =>
-    answer({ self, args, callee: apply, proceed: () => Reflect.apply(target, self, args) });
+    handler({ self, args, callee: apply, proceed: () => Reflect.apply(target, self, args) });
   const construct = (target: Callable, args: unknown[], newTarget: Callable): object =>
-    answer({
+    handler({
       self: undefined as This,
       args,
       callee: construct,
@@ -32,13 +32,13 @@ export function wrap<This>(holder: object, key: string, answer: Answer<This>): b
   return true;
 }
 
-/** Returns a handler that passes the calls of simulated code to `answer`, and all others to the real function. */
+/** Returns a handler that passes the calls of simulated code to `handler`, and all others to the real function. */
 export function ifSimulated<This>(
   callingRun: CallingRun,
-  answer: (call: WrappedCall<This>, scopes: Scopes) => unknown,
-): Answer<This> {
+  handler: (call: WrappedCall<This>, scopes: Scopes) => unknown,
+): Handler<This> {
   return (call) => {
     const scopes = callingRun();
-    return scopes === null ? call.proceed() : answer(call, scopes);
+    return scopes === null ? call.proceed() : handler(call, scopes);
   };
 }

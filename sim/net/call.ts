@@ -1,16 +1,16 @@
 import { decode, Internal } from "../../runtime/index.js";
 import { RemoteError, serve, type Server } from "../../labrpc/internal.js";
-import type { NetLoss, NetMessage } from "./message.js";
+import type { NetLoss, NetMessage, NetObserver } from "./message.js";
 import type { Delivery } from "./conditions.js";
 import type { Fabric, Handled, Host, Link } from "./host.js";
 
 /**
  * One RPC on the simulated network, from its request to the single reply that its caller receives. `LinkNetwork`
- * creates one for each call. Both messages pass through `travel`, which applies the link's cuts, loss and delay.
+ * creates one for each call. Both messages pass through `sendOver`, which applies the link's cuts, loss and delay.
  *
  *     caller                    target
- *     send ------request------> arriveThere, handle
- *     arriveBack, take <-reply- answer
+ *     send ------request------> onRequest, handle
+ *     onReply, take <--reply--- answer
  *
  * If either message is lost, or the target is down, the call resolves to null after a delay. That delay stands for the
  * time that a real caller needs to notice the failure, and comes from `noticeMs` in the link's conditions.
@@ -33,7 +33,7 @@ export class LinkCall implements Handled {
    * Tells whether the target host runs the node that the caller meant to reach. It is asked when the request arrives.
    * If it returns false, the target counts as down.
    */
-  private readonly isMeant: (() => boolean) | undefined;
+  private readonly isIntendedNode: (() => boolean) | undefined;
   private request: NetMessage | null = null;
   private isSettled = false;
 
@@ -44,9 +44,9 @@ export class LinkCall implements Handled {
     bytes: Uint8Array,
     resolve: (reply: unknown) => void,
     reject: (error: Error) => void,
-    isMeant?: () => boolean,
+    isIntendedNode?: () => boolean,
   ) {
-    this.isMeant = isMeant;
+    this.isIntendedNode = isIntendedNode;
     this.link = link;
     this.from = link.from;
     this.to = link.to;
@@ -61,7 +61,7 @@ export class LinkCall implements Handled {
   send(): void {
     const request = this.message(/* request */ null, this.from, this.to, this.bytes, /* error */ null);
     this.request = request;
-    this.travel(request, this.link);
+    this.sendOver(request, this.link);
   }
 
   /** Marks the reply as lost. The caller's call fails after a delay. */
@@ -103,7 +103,7 @@ export class LinkCall implements Handled {
     };
   }
 
-  private travel(message: NetMessage, link: Link): void {
+  private sendOver(message: NetMessage, link: Link): void {
     const { network } = this;
     const { observer, clock } = network;
     const delivery = network.draw(link);
@@ -115,7 +115,7 @@ export class LinkCall implements Handled {
 
     const heldMs = message.leg === "request" ? link.to.heldMs(this.method) : 0;
     const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0) + heldMs;
-    this.carry(message, link, () => clock.setTimeout(() => this.arrive(message), delayMs));
+    this.transmit(message, link, () => clock.setTimeout(() => this.arrive(message), delayMs));
 
     const duplicateMs = diversion?.duplicateMs ?? delivery.duplicateMs;
     // A caller accepts only one reply, so only requests are duplicated.
@@ -125,8 +125,8 @@ export class LinkCall implements Handled {
     }
   }
 
-  /** Waits for the sender's CPU, then for the link's bandwidth, and then calls `inFlight`. */
-  private carry(message: NetMessage, link: Link, inFlight: () => void): void {
+  /** Waits for the sender's CPU, then for the link's bandwidth, and then calls `onTransmitted`. */
+  private transmit(message: NetMessage, link: Link, onTransmitted: () => void): void {
     const { pipe, from } = link;
     const { bytesPerMs = Infinity } = link.conditions ?? this.network.conditions;
     pipe.bytesPerMs = Math.min(bytesPerMs, link.mostBytesPerMs);
@@ -134,7 +134,7 @@ export class LinkCall implements Handled {
     // Charge the sender's CPU for encoding the message.
     from.computer?.code(message.bytes.length);
     const busyMs = from.computer?.busyMs ?? 0;
-    const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, inFlight);
+    const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, onTransmitted);
     if (busyMs > 0) {
       this.network.clock.setTimeout(send, busyMs);
     } else {
@@ -144,9 +144,9 @@ export class LinkCall implements Handled {
 
   private arrive(message: NetMessage): void {
     if (message.leg === "request") {
-      this.arriveThere(message);
+      this.onRequest(message);
     } else {
-      this.arriveBack(message);
+      this.onReply(message);
     }
   }
 
@@ -160,15 +160,12 @@ export class LinkCall implements Handled {
   private giveUp(afterMs: number): void {
     if (this.isSettled) return;
     this.network.clock.setTimeout(() => {
-      if (!this.isSettled) this.reach(() => this.settle(null));
+      if (!this.isSettled) this.runOnCaller(() => this.settle(null));
     }, afterMs);
   }
 
-  /**
-   * Reaches back to the calling host, and runs `act` there unless that host has crashed. If the caller is paused, `act`
-   * runs when it resumes.
-   */
-  private reach(act: () => void): void {
+  /** Runs `act` on the calling host, unless that has crashed. If the host is paused, `act` runs when it resumes. */
+  private runOnCaller(act: () => void): void {
     const { from, boot } = this;
     if (from.boot !== boot) return;
     if (from.gate === null) return act();
@@ -185,11 +182,12 @@ export class LinkCall implements Handled {
 
   // ---- at the server ------------------------------------------------------------------------------------------------
 
-  private arriveThere(message: NetMessage): void {
+  private onRequest(message: NetMessage): void {
     const { to } = this;
-    // `Host.recall` drops the requests in flight of all boots up to the one numbered `recalledLife`.
-    if (this.boot <= this.from.recalledLife) return this.network.observer.dropped?.(message, "loss");
-    if (to.server === null || this.isMeant?.() === false) return this.nobodyThere(message);
+    // The caller's host may have withdrawn this boot's requests in flight: see `Host.recall`.
+    const isWithdrawn = this.boot <= this.from.recalledLife;
+    if (isWithdrawn) return this.network.observer.dropped?.(message, "loss");
+    if (to.server === null || this.isIntendedNode?.() === false) return this.onTargetDown(message);
     if (to.gate === null) return this.handle(message, to.server);
 
     // A crash of the target fails all calls in `handling`. So the call is listed there while it waits at the gate, and
@@ -203,7 +201,7 @@ export class LinkCall implements Handled {
     });
   }
 
-  private nobodyThere(message: NetMessage): void {
+  private onTargetDown(message: NetMessage): void {
     this.network.observer.dropped?.(message, "down");
     this.lose(this.to.linkTo(this.from));
   }
@@ -221,34 +219,38 @@ export class LinkCall implements Handled {
       // A handler may crash its own host, in which case its reply is not sent.
       if (to.boot !== boot) return;
       to.handling.delete(this);
-      if (reply instanceof RemoteError && reply.code === "HANDLER_FAILED") observer.failed?.(message, reply);
-
-      // If the service or method is unknown, the error's `candidates` list the known names. Such a refusal is kept, to
-      // explain a run that gets stuck. A host without any service has no candidates: it has stopped serving on purpose.
-      if (reply instanceof RemoteError && reply.candidates.length > 0) {
-        this.network[Internal.refusals]?.addError(`${this.from.name} to ${to.name}`, this.method, to.name, reply);
-      }
+      if (reply instanceof RemoteError) this.reportError(observer, message, reply);
       this.answer(reply);
     });
+  }
+
+  private reportError(observer: NetObserver, request: NetMessage, error: RemoteError): void {
+    if (error.code === "HANDLER_FAILED") observer.failed?.(request, error);
+
+    // If the service or method is unknown, the error's `candidates` list the known names. Such a refusal is kept, to
+    // explain a run that gets stuck. A host without any service has no candidates: it has stopped serving on purpose.
+    if (error.candidates.length === 0) return;
+    const { from, to } = this;
+    this.network[Internal.refusals]?.addError(`${from.name} to ${to.name}`, this.method, to.name, error);
   }
 
   private answer(reply: Uint8Array | RemoteError): void {
     const error = reply instanceof RemoteError ? reply : null;
     const bytes = error === null ? (reply as Uint8Array) : NO_BYTES;
     const message = this.message(this.request, this.to, this.from, bytes, error);
-    this.travel(message, this.to.linkTo(this.from));
+    this.sendOver(message, this.to.linkTo(this.from));
   }
 
   // ---- at the caller again ------------------------------------------------------------------------------------------
 
-  private arriveBack(message: NetMessage): void {
+  private onReply(message: NetMessage): void {
     const { from } = this;
     if (this.isSettled || from.boot !== this.boot) {
       this.network.observer.dropped?.(message, "gone");
     } else if (from.gate === null) {
       this.take(message);
     } else {
-      this.reach(() => this.take(message));
+      this.runOnCaller(() => this.take(message));
     }
   }
 
@@ -256,6 +258,7 @@ export class LinkCall implements Handled {
   private take(message: NetMessage): void {
     if (this.isSettled) return;
     this.network.observer.delivered?.(message);
+    // Charge the caller's CPU for decoding the reply.
     this.from.computer?.code(message.bytes.length);
     if (message.error === null) return this.settle(decode(message.bytes));
     this.isSettled = true;

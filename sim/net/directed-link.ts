@@ -17,7 +17,7 @@ export class DirectedLink {
   readonly #flying: (() => void)[] = [];
   /** The earliest time at which further data may arrive. It keeps the data in order. */
   #landsAtMs = 0;
-  /** Incremented by `forget`, which cancels pending retransmissions. */
+  /** Incremented by `cancelRetransmissions`. A retransmission from an earlier epoch does nothing. */
   #epoch = 0;
 
   constructor(link: Link, onTimeout: () => void) {
@@ -65,7 +65,7 @@ export class DirectedLink {
   }
 
   /** Cancels all retransmissions. Data in flight still arrives. */
-  forget(): void {
+  cancelRetransmissions(): void {
     this.#epoch++;
   }
 

@@ -5,8 +5,8 @@
 //
 //   write -> #queue -> #pump -> #transmit ~~ link ~~> #receive -> #arrived -> #read -> "data" event
 //
-// The program is the code that uses the sockets. Its events and callbacks all run through `TcpStack.tell`, which delays
-// them while the program is paused.
+// The program is the code that uses the sockets. Its events and callbacks all run through `TcpStack.runInProgram`,
+// which delays them while the program is paused.
 
 import { EventEmitter } from "node:events";
 
@@ -29,7 +29,8 @@ const JOIN_CHANCE = 0.5;
 
 /** The end-of-stream marker, like TCP's FIN. */
 const END = Buffer.alloc(0);
-const SETTLED = Promise.resolve();
+/** A callback that is chained to this promise runs in a microtask. */
+const NEXT_MICROTASK = Promise.resolve();
 
 /**
  * A simulated socket offers these members beyond `Socket`. Its class stays private, so that the package's types need
@@ -73,7 +74,7 @@ class TcpStack implements Sockets, Stack {
   /** The DNS resolver, which is created on first use. It is undefined if the network has no name server. */
   get [Internal.resolver](): Resolver | undefined {
     const server = nameServerOf(this.host.network);
-    return server && (this.#resolver ??= new SimResolver(this.host, server, (act) => this.tell(act)));
+    return server && (this.#resolver ??= new SimResolver(this.host, server, (act) => this.runInProgram(act)));
   }
 
   /** Connects to `host`, or to the host that has one of `addresses`, if the caller has resolved the name already. */
@@ -86,9 +87,9 @@ class TcpStack implements Sockets, Stack {
 
     const resolver = this[Internal.resolver];
     if (resolver !== undefined && addresses === undefined) {
-      socket.callAfter(resolver.lookup(host));
+      socket.dialAfter(resolver.lookup(host));
     } else {
-      socket.call();
+      socket.dial();
     }
     return socket;
   }
@@ -109,7 +110,7 @@ class TcpStack implements Sockets, Stack {
   }
 
   /** Runs a callback of the program. It is deferred while the program is paused, and dropped after this boot ends. */
-  tell(act: () => void): void {
+  runInProgram(act: () => void): void {
     if (this.#hasCrashed) return;
     if (this.host.gate === null) return act();
     this.host.gate(() => {
@@ -117,9 +118,9 @@ class TcpStack implements Sockets, Stack {
     });
   }
 
-  /** Like `tell`, but in a separate event. */
-  tellLater(act: () => void): void {
-    this.host.network.clock.setTimeout(() => this.tell(act), 0);
+  /** Like `runInProgram`, but in a separate event. */
+  runInProgramLater(act: () => void): void {
+    this.host.network.clock.setTimeout(() => this.runInProgram(act), 0);
   }
 }
 
@@ -138,12 +139,12 @@ class TcpListener extends EventEmitter implements Listener {
   listen({ host, port }: { readonly host: string; readonly port: number }, onListening: () => void): void {
     const { listeners } = this.#stack;
     if (listeners.has(port)) {
-      return this.#stack.tellLater(() => this.emit("error", failure("listen", "EADDRINUSE", host, port)));
+      return this.#stack.runInProgramLater(() => this.emit("error", failure("listen", "EADDRINUSE", host, port)));
     }
     const address = nameServerOf(this.#stack.host.network)?.addressOf(host) ?? host;
     this.#boundTo = { address, port: port === 0 ? this.#stack.freePort() : port };
     listeners.set(this.#boundTo.port, this);
-    this.#stack.tellLater(onListening);
+    this.#stack.runInProgramLater(onListening);
   }
 
   address(): { readonly address: string; readonly port: number } | null {
@@ -152,7 +153,7 @@ class TcpListener extends EventEmitter implements Listener {
 
   /** Accepts an incoming connection, or drops it if there are too many. */
   take(socket: TcpSocket): void {
-    this.#stack.tell(() => {
+    this.#stack.runInProgram(() => {
       if (this.#connections >= this.maxConnections) {
         socket.destroy();
         this.emit("drop", { remoteAddress: socket.remoteAddress });
@@ -174,7 +175,7 @@ class TcpListener extends EventEmitter implements Listener {
   }
 
   #closeIfDone(): void {
-    if (this.#onClosed !== null && this.#connections === 0) this.#stack.tellLater(this.#onClosed);
+    if (this.#onClosed !== null && this.#connections === 0) this.#stack.runInProgramLater(this.#onClosed);
   }
 }
 
@@ -194,23 +195,29 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   readonly #outbound: DirectedLink;
   /** The socket at the other end, or null until the connection is established. */
   #peer: TcpSocket | null = null;
+
   /** A closed socket receives nothing and emits no more events. */
   #isClosed = false;
   /**
    * Whether the socket has crashed, failed or been reset. Unlike a socket that is only closed, it sends no more data.
    */
   #isDead = false;
+
+  // The sending side.
   /** The data that has been written but not sent. Its first SEND_BUFFER_BYTES count as being in the kernel. */
   #queue: Uint8Array[] = [];
   #queuedBytes = 0;
   /** The bytes sent that the peer's program has not read yet, as far as this side knows. */
   #unreadBytes = 0;
-  /** The number of segments that are on their way to this socket, and certain to arrive. */
-  #incomingSegments = 0;
+  /** Whether a segment has left the queue, and its arrival is not certain yet. The next segment waits for that. */
   #isSending = false;
   #corks = 0;
-  #isEnding = false;
-  #hasSentEnd = false;
+  /** After `end` or `destroy`, the socket is "ending" until it has sent its queue and the FIN. */
+  #output: "open" | "ending" | "ended" = "open";
+
+  // The receiving side.
+  /** The number of segments that are on their way to this socket, and certain to arrive. */
+  #incomingSegments = 0;
   #hasReadEnd = false;
   /** The data that has arrived but has not been read. */
   readonly #arrived: Buffer[] = [];
@@ -236,7 +243,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
    * Dials the remote port, which is the TCP handshake. The attempt is refused if nothing listens, and hangs if the host
    * is unreachable.
    */
-  call(): void {
+  dial(): void {
     const { to } = this.#outbound.link;
     this.#outbound.carry(() => {
       // This runs when the SYN arrives at the remote host. A dark host is powered off, and does not answer.
@@ -245,10 +252,10 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
       const accepted = new TcpSocket(stack, this.#stack.host, this.#stack.freePort());
       accepted.#peer = this;
 
-      // If the host has a proxy in front of its ports, the proxy decides whether the port is open, not the program.
+      // A host may have a proxy (proxy.ts) in front of its ports. It then decides whether a port is open.
       const listener = stack.listeners.get(this.remotePort);
       const proxy = proxyOf(to);
-      const isListening = proxy?.isListening ?? listener !== undefined;
+      const isListening = proxy ? proxy.isListening : listener !== undefined;
       if (!isListening) {
         accepted.#isClosed = true;
         stack.sockets.delete(accepted);
@@ -265,10 +272,10 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   }
 
   /** Connects once a lookup has succeeded, as Node does with a host name. */
-  callAfter(lookup: Promise<unknown>): void {
+  dialAfter(lookup: Promise<unknown>): void {
     lookup.then(
       () => {
-        if (!this.#isClosed) this.call();
+        if (!this.#isClosed) this.dial();
       },
       ({ code }: { code: string }) => this.#fail("getaddrinfo", code),
     );
@@ -281,14 +288,14 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
       // The program closed the socket during the handshake. The peer still gets the queued data and the FIN.
       this.#pump();
     } else {
-      this.#stack.tell(() => this.emit("connect"));
+      this.#stack.runInProgram(() => this.emit("connect"));
     }
   }
 
   // ---- sending ------------------------------------------------------------------------------------------------------
 
   write(chunk: Uint8Array): boolean {
-    if (this.#isClosed || this.#isEnding || chunk.length === 0) return true;
+    if (this.#isClosed || this.#output !== "open" || chunk.length === 0) return true;
     this.#queue.push(chunk);
     this.#queuedBytes += chunk.length;
     this.#pump();
@@ -307,7 +314,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   }
 
   end(): void {
-    this.#isEnding = true;
+    if (this.#output === "open") this.#output = "ending";
     this.#pump();
   }
 
@@ -318,8 +325,10 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     const freeBytes = WINDOW_BYTES - this.#unreadBytes;
     if (freeBytes <= 0) return;
 
+    const maxBytes = Math.min(freeBytes, SEGMENT_BYTES, this.#queuedBytes);
     // The peer may choose a smaller size than would fit, so that its program sees the write split over several reads.
-    const segment = this.#dequeue(this.#peer.#chooseSegmentSize(Math.min(freeBytes, SEGMENT_BYTES, this.#queuedBytes)));
+    const segmentBytes = this.#peer.#chooseSegmentSize(maxBytes);
+    const segment = this.#dequeue(segmentBytes);
     const { link } = this.#outbound;
     // The size of every segment goes into the run's hash.
     link.from.network.note(segment.length);
@@ -338,22 +347,20 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     const heldMs = this.#outbound.link.to.heldMs(segment);
     if (heldMs > 0) this.#outbound.stall(heldMs);
 
-    // The first callback runs on arrival. The second runs as soon as arrival is certain: at once, unless the segment
-    // has to be retransmitted.
-    this.#outbound.carry(
-      () => peer.#receive(segment),
-      () => {
-        peer.#incomingSegments++;
-        this.#isSending = false;
-        if (this.writableLength === 0) this.#drain();
-        this.#pump();
-      },
-    );
+    // This runs as soon as the arrival is certain: at once, unless the segment has to be retransmitted.
+    const onSent = (): void => {
+      peer.#incomingSegments++;
+      this.#isSending = false;
+      if (this.writableLength === 0) this.#drain();
+      this.#pump();
+    };
+    const onArrival = (): void => peer.#receive(segment);
+    this.#outbound.carry(onArrival, onSent);
   }
 
   #sendEnd(): void {
-    if (!this.#isEnding || this.#hasSentEnd) return;
-    this.#hasSentEnd = true;
+    if (this.#output !== "ending") return;
+    this.#output = "ended";
     const peer = this.#peer as TcpSocket;
     this.#outbound.carry(() => peer.#receive(END));
     if (this.#isClosed) {
@@ -367,7 +374,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     if (!this.writableNeedDrain || this.#isClosed) return;
     this.writableNeedDrain = false;
     // The drain event is never emitted synchronously from `write`.
-    void SETTLED.then(() => this.#stack.tell(() => this.emit("drain")));
+    void NEXT_MICROTASK.then(() => this.#stack.runInProgram(() => this.emit("drain")));
   }
 
   #dequeue(bytes: number): Buffer {
@@ -398,7 +405,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
 
   resume(): void {
     this.#isPaused = false;
-    void SETTLED.then(() => this.#scheduleRead());
+    void NEXT_MICROTASK.then(() => this.#scheduleRead());
   }
 
   /** Returns how many of the bytes that the peer can send go into its next segment. */
@@ -437,7 +444,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   #scheduleRead(): void {
     if (this.#isReadScheduled) return;
     this.#isReadScheduled = true;
-    this.#stack.tell(this.#read);
+    this.#stack.runInProgram(this.#read);
   }
 
   readonly #read = (): void => {
@@ -448,7 +455,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
         this.#hasReadEnd = true;
         this.emit("end");
         if (!this.allowHalfOpen) this.end();
-        if (this.#hasSentEnd) this.destroy();
+        if (this.#output === "ended") this.destroy();
       } else {
         // Charge the CPU for decoding the data.
         this.#stack.host.computer?.code(segment.length);
@@ -482,21 +489,23 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     this.#isClosed = true;
     this.#peer?.observer?.lost();
 
-    // Discard the data beyond the kernel's buffer, from the end. `writableLength` is that excess, and shrinks with
-    // `#queuedBytes`.
-    while (this.writableLength > 0) {
-      const last = this.#queue.pop() as Uint8Array;
-      const left = Math.max(0, last.length - this.writableLength);
-      this.#queuedBytes -= last.length - left;
-      if (left > 0) this.#queue.push(last.subarray(0, left));
-    }
-
+    this.#truncateQueue(SEND_BUFFER_BYTES);
     this.#corks = 0;
-    this.#isEnding = true;
-    if (this.#peer === null) this.#outbound.forget();
-    if (this.#peer === null || this.#hasSentEnd) this.#stack.sockets.delete(this);
+    if (this.#output === "open") this.#output = "ending";
+    if (this.#peer === null) this.#outbound.cancelRetransmissions();
+    if (this.#peer === null || this.#output === "ended") this.#stack.sockets.delete(this);
     this.#pump();
-    this.#stack.tellLater(() => this.emit("close"));
+    this.#stack.runInProgramLater(() => this.emit("close"));
+  }
+
+  /** Discards all queued data after the first `maxBytes`. */
+  #truncateQueue(maxBytes: number): void {
+    while (this.#queuedBytes > maxBytes) {
+      const last = this.#queue.pop() as Uint8Array;
+      const discarded = Math.min(last.length, this.#queuedBytes - maxBytes);
+      this.#queuedBytes -= discarded;
+      if (discarded < last.length) this.#queue.push(last.subarray(0, last.length - discarded));
+    }
   }
 
   /** Closes the socket with a reset, and discards the data that it has not sent. */
@@ -505,7 +514,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     // To the peer, a reset looks the same as a crash of this process.
     this.die(/* losesPower */ false);
     this.#stack.sockets.delete(this);
-    this.#stack.tellLater(() => this.emit("close"));
+    this.#stack.runInProgramLater(() => this.emit("close"));
   }
 
   /** Stops the socket as a crash of its process does. The peer gets a reset, unless the machine loses power too. */
@@ -514,7 +523,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     if (this.#isClosed && !losesPower) return;
     this.#isClosed = true;
     this.#isDead = true;
-    this.#outbound.forget();
+    this.#outbound.cancelRetransmissions();
     if (!losesPower && this.#peer !== null) this.#sendReset(this.#peer);
   }
 
@@ -528,12 +537,12 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     const wasClosed = this.#isClosed;
     this.#isClosed = true;
     this.#isDead = true;
-    this.#outbound.forget();
+    this.#outbound.cancelRetransmissions();
     this.#stack.sockets.delete(this);
     this.observer?.lost();
     this.#peer?.observer?.lost();
     if (wasClosed) return;
-    this.#stack.tell(() => {
+    this.#stack.runInProgram(() => {
       this.emit("error", failure(what, code, this.remoteAddress, this.remotePort));
       this.emit("close");
     });
