@@ -15,7 +15,7 @@ import { EMPTY_GET_HINT, isEmptyGet, resolveEmptyGets } from "./empty-gets.js";
 import { compile, isDelete, stepOf, type Beginning, type Step } from "./model.js";
 import { pairOperations, type Operation } from "./operations.js";
 import { keysOf } from "./store-model.js";
-import { hasRevisions, verifyRevisions, type Reason } from "./revisions.js";
+import { hasRevisions, requireTxnSteps, verifyRevisions, type Reason } from "./revisions.js";
 import { Search, type Verdict } from "./search.js";
 import { cut, Shrinker } from "./shrink.js";
 import { explain, milliseconds, type Wording } from "./timeline.js";
@@ -143,7 +143,7 @@ function decide(
   budget: number,
   isExpired: (() => boolean) | undefined,
 ): Decision {
-  const problem = compile(steps, [], beginning);
+  const problem = compile(steps, /* free */ [], beginning);
   const first = new Search(problem, new SeededRandom(1));
   const verdict = first.run(budget, isExpired);
   if (verdict !== "not-linearizable") return { verdict, nodes: first.nodes, stuckAt: -1 };
@@ -196,6 +196,7 @@ function checkInitialValue(value: unknown, operations: readonly Operation[]): vo
  */
 export function checkLinearizable(history: readonly HistoryEvent[], options: CheckOptions = {}): CheckResult {
   checkOptions("checkLinearizable", options, CHECK_OPTIONS);
+  // If `history` is no array, `withArguments` replaces the resulting TypeError with an error that shows the right call.
   const args = { history: argument(history, "an array of events", Array.isArray(history)) };
   return withArguments("checkLinearizable(history)", args, () => {
     const result = checkHistory(history, options);
@@ -216,17 +217,11 @@ function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): 
   const missingAsEmpty = options.missingAsEmpty === true;
 
   // A history with revisions is checked as a whole.
-  if (hasRevisions(operations.filter(hasNoError))) {
-    const check = (all: readonly Operation[]): CheckResult => checkRevisions(all, maxNodes, isExpired);
-    if (missingAsEmpty) return check(operations.map(allowMissing));
-
-    // If the counterexample has an empty get, check again as if `missingAsEmpty` were set. If the explanation changes,
-    // the option matters here, so suggest it.
-    const strict = check(operations);
-    const hasEmptyGet = strict.counterexample?.some(({ f, result }) => f === "get" && result === "");
-    return hasEmptyGet && check(operations.map(allowMissing)).explanation !== strict.explanation
-      ? withHint(strict)
-      : strict;
+  const effective = operations.filter(hasNoError);
+  if (hasRevisions(effective)) {
+    requireTxnSteps(effective);
+    if (missingAsEmpty) return checkRevisions(operations.map(allowMissing), maxNodes, isExpired);
+    return checkRevisionsAndHint(operations, maxNodes, isExpired);
   }
 
   // Any other history is split into one part for each key.
@@ -253,11 +248,11 @@ function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): 
         const { culprit, ...details } = refute(partition, decision.stuckAt, shrinker, { initialValue, formatTime });
         const result = { verdict: decision.verdict, ...counts, nodes, ...details };
         if (missingAsEmpty || !isEmptyGet(culprit.operation)) return result;
-
-        // The culprit is an empty get, which a lost write can cause too. So suggest `missingAsEmpty` only if the key's
-        // history up to the culprit's return (`cut`) is linearizable with that option.
-        const isExplained = resolveEmptyGets(cut(partition.steps, culprit.ret), partBeginning).every(
-          (part) => decide(part.steps, part.beginning, budget, isExpired).verdict === "linearizable",
+        const isExplained = passesWithMissingAsEmpty(
+          cut(partition.steps, culprit.ret),
+          partBeginning,
+          budget,
+          isExpired,
         );
         return isExplained ? withHint(result) : result;
       }
@@ -285,6 +280,36 @@ function allowMissing(operation: Operation): Operation {
 
 function withHint(result: CheckResult): CheckResult {
   return { ...result, explanation: `${result.explanation}\n${EMPTY_GET_HINT}` };
+}
+
+/**
+ * Whether a key's steps are linearizable if an empty get may have found the key missing. A lost write can cause an
+ * empty get too, so only then is `missingAsEmpty` worth suggesting.
+ */
+function passesWithMissingAsEmpty(
+  steps: Step[],
+  beginning: Beginning,
+  budget: number,
+  isExpired: (() => boolean) | undefined,
+): boolean {
+  return resolveEmptyGets(steps, beginning).every(
+    (part) => decide(part.steps, part.beginning, budget, isExpired).verdict === "linearizable",
+  );
+}
+
+/** Checks a history with revisions, and suggests `missingAsEmpty` if that option would change the finding. */
+function checkRevisionsAndHint(
+  operations: readonly Operation[],
+  maxNodes: number,
+  isExpired: (() => boolean) | undefined,
+): CheckResult {
+  const strict = checkRevisions(operations, maxNodes, isExpired);
+  const hasEmptyGet = strict.counterexample?.some(({ f, result }) => f === "get" && result === "");
+  if (!hasEmptyGet) return strict;
+
+  const lenient = checkRevisions(operations.map(allowMissing), maxNodes, isExpired);
+  const hasSameFinding = lenient.explanation === strict.explanation;
+  return hasSameFinding ? strict : withHint(strict);
 }
 
 function checkRevisions(

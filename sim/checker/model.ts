@@ -8,8 +8,7 @@ import { getOrMake } from "../../runtime/index.js";
 import { NEVER, type Operation } from "./operations.js";
 import { ABSENT, ValueTree } from "./values.js";
 
-// The kinds of steps: what an operation does, given its outcome. Their order matters: the first four never change the
-// state, and the first three compare the key with `expected`.
+// The kinds of steps: what an operation does, given its outcome. The four that only read come first.
 
 /** The key holds `expected`. */
 export const READ = 0;
@@ -27,17 +26,20 @@ export const APPEND = 5;
 export const SWAP = 6;
 /** The key exists, and is deleted. */
 export const REMOVE = 7;
-/** Requires that the key is at `version`, and sets it to `value`. The new version is `next`, if that is known. */
+/** Requires that the key is at `version`, and sets it to `value`. The new version is `newVersion`, if that is known. */
 export const PUT_IF = 8;
 
-/** Whether the kind changes neither value nor version. It may still resolve an unknown version: see States. */
+/** Whether the kind only reads the key. */
 export const isPure = (kind: number): boolean => kind <= AT_VERSION;
+/** Whether the kind compares the key's value with `expected`. */
+const comparesValue = (kind: number): boolean =>
+  kind === READ || kind === READ_VERSION || kind === DIFFERS || kind === SWAP;
 export const countsVersions = (kind: number): boolean =>
   kind === READ_VERSION || kind === AT_VERSION || kind === PUT_IF;
 
 /** A version that no state has, which makes a step impossible. */
 const NO_VERSION = -1;
-/** The value of `next` for a step that does not report its new version. */
+/** The value of `newVersion` for a step that does not report its new version. */
 const UNKNOWN = 0;
 
 /** An operation as the search sees it. */
@@ -55,17 +57,17 @@ export interface Step {
   readonly expected: string | null;
   readonly value: string | null;
   readonly version: number;
-  readonly next: number;
+  readonly newVersion: number;
 }
 
 function makeStep(
   operation: Operation,
   kind: number,
-  given: Partial<Pick<Step, "expected" | "value" | "version" | "next">>,
+  given: Partial<Pick<Step, "expected" | "value" | "version" | "newVersion">>,
 ): Step {
   const ret = operation.outcome === "ok" || operation.outcome === "fail" ? operation.ret : NEVER;
-  const { expected = null, value = null, version = 0, next = UNKNOWN } = given;
-  return { operation, kind, call: operation.call, ret, expected, value, version, next };
+  const { expected = null, value = null, version = 0, newVersion = UNKNOWN } = given;
+  return { operation, kind, call: operation.call, ret, expected, value, version, newVersion };
 }
 
 /**
@@ -85,7 +87,7 @@ function putIf(operation: Operation): Step {
   // A success must report the next version. A new key may start at any version.
   const isNext = version === 0 ? output.version > 0 : output.version === version + 1;
   return isNext
-    ? makeStep(operation, PUT_IF, { value, version, next: output.version })
+    ? makeStep(operation, PUT_IF, { value, version, newVersion: output.version })
     : makeStep(operation, AT_VERSION, { version: NO_VERSION });
 }
 
@@ -163,11 +165,10 @@ class States {
     for (const step of steps) {
       if (countsVersions(step.kind)) {
         this.versioned = true;
-        top = Math.max(top, step.version, step.next);
+        top = Math.max(top, step.version, step.newVersion);
       }
       // Only values that some step compares the key with need ids of their own. All others behave alike (values.ts).
-      const observes = step.kind <= DIFFERS || step.kind === SWAP;
-      if (observes && step.expected !== null) this.values.add(step.expected);
+      if (comparesValue(step.kind) && step.expected !== null) this.values.add(step.expected);
     }
 
     // The tree gives out ids only after it has been frozen.
@@ -189,33 +190,27 @@ class States {
   }
 
   /** The state after a write that leaves `value`, from `state`. */
-  after(state: number, value: number): number {
+  afterWrite(state: number, value: number): number {
     if (!this.versioned) return value;
     const version = this.#version[state] as number;
-    if (value === ABSENT) return this.at(value, version);
+    if (value === ABSENT) return this.idOf(value, version);
     const isCreated = this.#value[state] === ABSENT;
-    return this.at(value, version + 1, isCreated ? this.#hasDeletes : this.#isOpen[state]);
+    return this.idOf(value, version + 1, isCreated ? this.#hasDeletes : this.#isOpen[state]);
   }
 
   /** Returns the same state with its version fixed at `version` (0 for absent), or -1 if that is impossible. */
-  settle(state: number, version: number): number {
+  withExactVersion(state: number, version: number): number {
     const value = this.#value[state] as number;
     if (value === ABSENT || version === 0) return value === ABSENT && version === 0 ? state : -1;
 
     // A fixed version must equal `version`. An open version may be anything from its lower bound up.
     const lowerBound = this.#version[state] as number;
-    if (lowerBound === version) return this.#isOpen[state] ? this.at(value, version) : state;
-    return this.#isOpen[state] && lowerBound < version ? this.at(value, version) : -1;
-  }
-
-  /** Returns the state after a write to `state` that leaves `value` at `version`, or -1 if that is impossible. */
-  reach(state: number, value: number, version: number): number {
-    const next = this.after(state, value);
-    return version === UNKNOWN ? next : this.settle(next, version);
+    if (lowerBound === version) return this.#isOpen[state] ? this.idOf(value, version) : state;
+    return this.#isOpen[state] && lowerBound < version ? this.idOf(value, version) : -1;
   }
 
   /** Returns the id of the state with this value and version, and assigns an id if the state is new. */
-  at(value: number, version: number, isOpen = false): number {
+  idOf(value: number, version: number, isOpen = false): number {
     if (!this.versioned) return value;
     const capped = Math.min(version, this.#topVersion);
     // No step can distinguish versions above the highest mentioned one.
@@ -252,18 +247,18 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
     ret: new Int32Array(total),
     /** The ids of the step's `expected` and of the `value` that it writes, or -1 if its kind has no such value. */
     expected: new Int32Array(total).fill(-1),
-    result: new Int32Array(total).fill(-1),
+    written: new Int32Array(total).fill(-1),
     version: new Float64Array(total),
-    next: new Float64Array(total),
+    newVersion: new Float64Array(total),
     /** The text that an APPEND step appends. */
     piece: new Array<string>(total),
-    /** Steps of one class have the same effect and outcome. */
+    /** Steps of one class have the same effect and outcome, so the search need not try them all (symmetry.ts). */
     classOf: new Int32Array(total),
     classes: 0,
     /** Whether any step is an APPEND. */
     appends: false,
     states,
-    initial: states.at(states.values.locate(value), version),
+    initial: states.idOf(states.values.locate(value), version),
   };
 
   const classes = new Map<string, number>();
@@ -275,14 +270,14 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
     problem.call[i] = step.call;
     problem.ret[i] = step.ret;
     problem.version[i] = step.version;
-    problem.next[i] = step.next;
+    problem.newVersion[i] = step.newVersion;
     problem.piece[i] = step.kind === APPEND ? (step.value as string) : "";
     problem.appends ||= step.kind === APPEND;
-    if (step.kind <= DIFFERS || step.kind === SWAP) problem.expected[i] = states.values.locate(step.expected);
+    if (comparesValue(step.kind)) problem.expected[i] = states.values.locate(step.expected);
     if (isPure(step.kind)) continue;
 
-    if (step.kind !== APPEND) problem.result[i] = states.values.locate(step.value);
-    const name = `${step.kind},${problem.expected[i]},${problem.result[i]},${step.version},${step.next},${problem.piece[i]}`;
+    if (step.kind !== APPEND) problem.written[i] = states.values.locate(step.value);
+    const name = `${step.kind},${problem.expected[i]},${problem.written[i]},${step.version},${step.newVersion},${problem.piece[i]}`;
     const id = getOrMake(classes, name, () => classes.size);
     problem.classOf[i] = id;
   }
@@ -293,28 +288,38 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
 /** Returns the state after step i, or -1 if the step is illegal in `state`. */
 export function apply(problem: Problem, i: number, state: number): number {
   const { states } = problem;
-  const result = problem.result[i] as number;
+  const written = problem.written[i] as number;
   switch (problem.kind[i]) {
     case READ:
       return states.valueOf(state) === problem.expected[i] ? state : -1;
     case READ_VERSION:
-      return states.valueOf(state) === problem.expected[i] ? states.settle(state, problem.version[i] as number) : -1;
+      return states.valueOf(state) === problem.expected[i]
+        ? states.withExactVersion(state, problem.version[i] as number)
+        : -1;
     case DIFFERS:
       return states.valueOf(state) === problem.expected[i] ? -1 : state;
     case AT_VERSION:
-      return states.settle(state, problem.version[i] as number);
+      return states.withExactVersion(state, problem.version[i] as number);
     case WRITE:
-      return states.after(state, result);
+      return states.afterWrite(state, written);
     case APPEND:
-      return states.after(state, states.values.append(states.valueOf(state), problem.piece[i] as string));
+      return states.afterWrite(state, states.values.append(states.valueOf(state), problem.piece[i] as string));
     case SWAP:
-      return states.valueOf(state) === problem.expected[i] ? states.after(state, result) : -1;
+      return states.valueOf(state) === problem.expected[i] ? states.afterWrite(state, written) : -1;
     case REMOVE:
-      return states.valueOf(state) === ABSENT ? -1 : states.after(state, ABSENT);
+      return states.valueOf(state) === ABSENT ? -1 : states.afterWrite(state, ABSENT);
     default: {
       // The only remaining kind is PUT_IF.
-      const settled = states.settle(state, problem.version[i] as number);
-      return settled < 0 ? -1 : states.reach(settled, result, problem.next[i] as number);
+      const before = states.withExactVersion(state, problem.version[i] as number);
+      if (before < 0) return -1;
+      const after = states.afterWrite(before, written);
+      const newVersion = problem.newVersion[i] as number;
+      return newVersion === UNKNOWN ? after : states.withExactVersion(after, newVersion);
     }
   }
+}
+
+/** Whether the value with the id `from` is the value `to`, or the problem's appends may turn it into that. */
+export function canBecome(problem: Problem, from: number, to: number): boolean {
+  return problem.appends ? problem.states.values.canBecome(from, to) : from === to;
 }

@@ -4,9 +4,12 @@
 // A step is "optional" if it never returned, so that the order may leave it out. All other steps are mandatory. A
 // "position" is the index of a call or a return among all events in time order.
 //
-// A configuration "dominates" another if it can do all that the other can. That is so if both have the same state and
-// the same mandatory steps placed, and the first has placed only a subset of the other's optional steps and covers at
-// least the same writes (see `Placement.covered`). The search skips a configuration that a visited one dominates.
+// A "configuration" is a point of the search: the placed steps, the key's state after them, and the writes that are
+// "covered", which means that they may be placed without effect (lazy-writes.ts).
+//
+// The search skips a configuration if a visited one "dominates" it, that is, can do all that it can. The two then have
+// the same state and the same mandatory steps placed. Every optional step that the visited one has placed is placed in
+// the new one too, and the visited one covers at least the same writes.
 
 import type { Random } from "../../runtime/index.js";
 import { ConfigSet } from "./config-set.js";
@@ -21,9 +24,9 @@ const MAX_BITS = 512;
 
 // Identifies the return-ordered lists that a step belongs to.
 const MUST_RETURN = 1;
-const OBSERVER = 2;
+const VERSION_OBSERVER = 2;
 const RESET = 4;
-const SEER = 8;
+const VALUE_OBSERVER = 8;
 
 /** An injective hash that spreads a small integer over 32 bits. */
 function mix(value: number): number {
@@ -33,8 +36,8 @@ function mix(value: number): number {
 }
 
 /**
- * The current configuration of a search: the placed (linearized) steps, the key's state after them, and `covered`.
- * It also memoizes visited configurations. Steps are placed and undone in stack order.
+ * The current configuration of a search: the placed (linearized) steps, the key's state after them, and
+ * `coveredBefore`. It also memoizes visited configurations. Steps are placed and undone in stack order.
  */
 export class Placement {
   state: number;
@@ -43,31 +46,26 @@ export class Placement {
    * just before a put that is already placed, which then overwrote it before anyone read it. So the search may place a
    * covered write without changing the state.
    */
-  covered = 0;
+  coveredBefore = 0;
   /** The placed steps, in the order in which they were placed. */
   readonly trail: number[] = [];
 
-  // `calls` holds three circular lists of unplaced steps, in call order. `reads`, `writes` and `optional` are their
-  // sentinel nodes, at which a walk starts and ends.
+  // `calls` holds three circular lists of unplaced steps, in call order. A head is a list's sentinel node, at which a
+  // walk starts and ends.
   readonly calls: LinkedLists;
   /** The list of pure steps, which never change the state. */
-  readonly reads: number;
+  readonly readsHead: number;
   /** The list of the other mandatory steps. */
-  readonly writes: number;
-  readonly optional: number;
+  readonly writesHead: number;
+  readonly optionalHead: number;
 
   // Four circular lists of unplaced mandatory steps, in return order. `end` is the sentinel node of each.
   /** All unplaced mandatory steps. */
   readonly returns: LinkedLists;
-  /**
-   * The steps that need a certain version, or a certain value if the history has no versions. The search abandons a
-   * configuration in which one of them can no longer succeed.
-   */
-  readonly observers: LinkedLists;
-  /**
-   * In a history with versions, the reads, which need a certain value. The search looks ahead at them in the same way.
-   */
-  readonly seers: LinkedLists;
+  /** The steps that need a certain version. The search looks ahead at them (look-ahead.ts). */
+  readonly versionObservers: LinkedLists;
+  /** The steps that need a certain value: the reads, and in a history without versions also the swaps. */
+  readonly valueObservers: LinkedLists;
   /** In a history without versions, the steps that replace the whole value: writes, swaps and removals. */
   readonly resets: LinkedLists;
   readonly end: number;
@@ -89,16 +87,16 @@ export class Placement {
   readonly #salt: number;
 
   constructor(problem: Problem, random: Random) {
-    const { kind, ret, size } = problem;
+    const { ret, size } = problem;
     this.#problem = problem;
     this.state = problem.initial;
     this.calls = new LinkedLists(size, 3);
-    this.reads = size;
-    this.writes = size + 1;
-    this.optional = size + 2;
+    this.readsHead = size;
+    this.writesHead = size + 1;
+    this.optionalHead = size + 2;
     this.returns = new LinkedLists(size, 1);
-    this.observers = new LinkedLists(size, 1);
-    this.seers = new LinkedLists(size, 1);
+    this.versionObservers = new LinkedLists(size, 1);
+    this.valueObservers = new LinkedLists(size, 1);
     this.resets = new LinkedLists(size, 1);
     this.end = size;
     this.#role = new Uint8Array(size);
@@ -106,18 +104,23 @@ export class Placement {
 
     let bitCount = 0;
     for (let i = 0; i < size; i++) {
-      const isOptional = ret[i] === NEVER;
-      this.calls.append(isPure(kind[i] as number) ? this.reads : isOptional ? this.optional : this.writes, i);
-      if (isOptional && bitCount < MAX_BITS) this.#bitOf[i] = bitCount++;
+      this.calls.append(this.#headOf(i), i);
+      if (ret[i] === NEVER && bitCount < MAX_BITS) this.#bitOf[i] = bitCount++;
     }
     this.#listReturns();
 
     this.#placedOptional = new Int32Array(Math.ceil(bitCount / 32));
     this.#visited = new ConfigSet(this.#placedOptional.length);
-    const bits = (): number => random.int(0, 2 ** 32 - 1) | 0;
-    this.#salt = bits();
-    this.#highOf = Int32Array.from({ length: size }, bits);
-    this.#lowOf = Int32Array.from({ length: size }, bits);
+    const randomInt32 = (): number => random.int(0, 2 ** 32 - 1) | 0;
+    this.#salt = randomInt32();
+    this.#highOf = Int32Array.from({ length: size }, randomInt32);
+    this.#lowOf = Int32Array.from({ length: size }, randomInt32);
+  }
+
+  /** Returns the head of the list in `calls` to which step i belongs. */
+  #headOf(i: number): number {
+    if (isPure(this.#problem.kind[i] as number)) return this.readsHead;
+    return this.#problem.ret[i] === NEVER ? this.optionalHead : this.writesHead;
   }
 
   #listReturns(): void {
@@ -126,14 +129,17 @@ export class Placement {
     byReturn.sort((a, b) => (ret[a] as number) - (ret[b] as number));
     for (const i of byReturn) {
       const k = kind[i] as number;
-      const isObserver = states.versioned ? countsVersions(k) : k === READ || k === SWAP;
-      const isSeer = states.versioned && (k === READ || k === READ_VERSION);
-      const isReset = !states.versioned && (k === WRITE || k === SWAP || k === REMOVE);
-      this.#role[i] = MUST_RETURN | (isObserver ? OBSERVER : 0) | (isReset ? RESET : 0) | (isSeer ? SEER : 0);
+      let role = MUST_RETURN;
+      if (countsVersions(k)) role |= VERSION_OBSERVER;
+      if (k === READ || k === READ_VERSION) role |= VALUE_OBSERVER;
+      if (!states.versioned && k === SWAP) role |= VALUE_OBSERVER;
+      if (!states.versioned && (k === WRITE || k === SWAP || k === REMOVE)) role |= RESET;
+      this.#role[i] = role;
+
       this.returns.append(this.end, i);
-      if (isObserver) this.observers.append(this.end, i);
-      if (isSeer) this.seers.append(this.end, i);
-      if (isReset) this.resets.append(this.end, i);
+      if (role & VERSION_OBSERVER) this.versionObservers.append(this.end, i);
+      if (role & VALUE_OBSERVER) this.valueObservers.append(this.end, i);
+      if (role & RESET) this.resets.append(this.end, i);
     }
   }
 
@@ -155,27 +161,27 @@ export class Placement {
     this.calls.unlink(i);
     const role = this.#role[i] as number;
     if (role & MUST_RETURN) this.returns.unlink(i);
-    if (role & OBSERVER) this.observers.unlink(i);
-    if (role & SEER) this.seers.unlink(i);
+    if (role & VERSION_OBSERVER) this.versionObservers.unlink(i);
+    if (role & VALUE_OBSERVER) this.valueObservers.unlink(i);
     if (role & RESET) this.resets.unlink(i);
     this.#toggle(i);
     this.trail.push(i);
   }
 
   /** Backtracks until the trail has `length` steps. */
-  undo(length: number, state: number, covered: number): void {
+  undo(length: number, state: number, coveredBefore: number): void {
     while (this.trail.length > length) {
       const i = this.trail.pop() as number;
       this.calls.relink(i);
       const role = this.#role[i] as number;
       if (role & MUST_RETURN) this.returns.relink(i);
-      if (role & OBSERVER) this.observers.relink(i);
-      if (role & SEER) this.seers.relink(i);
+      if (role & VERSION_OBSERVER) this.versionObservers.relink(i);
+      if (role & VALUE_OBSERVER) this.valueObservers.relink(i);
       if (role & RESET) this.resets.relink(i);
       this.#toggle(i);
     }
     this.state = state;
-    this.covered = covered;
+    this.coveredBefore = coveredBefore;
   }
 
   #toggle(i: number): void {
@@ -193,11 +199,11 @@ export class Placement {
     const { call } = this.#problem;
     const { next } = this.calls;
 
-    // Two values of `covered` are equivalent if they cover the same steps. So the memo gets the index of the last
+    // Two values of `coveredBefore` are equivalent if they cover the same steps. So the memo gets the index of the last
     // covered write instead, plus 1 so that 0 can mean none.
     let lastCovered = 0;
-    for (let i = next[this.writes] as number; i !== this.writes; i = next[i] as number) {
-      if ((call[i] as number) >= this.covered) break;
+    for (let i = next[this.writesHead] as number; i !== this.writesHead; i = next[i] as number) {
+      if ((call[i] as number) >= this.coveredBefore) break;
       lastCovered = i + 1;
     }
 

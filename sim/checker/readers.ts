@@ -1,5 +1,6 @@
 // Precomputes how late each put's value can still be read. The linearizability search uses this to place a put together
-// with all its readers (pruning rule 7 in search.ts). A position is an index among the history's events in time order.
+// with all its readers (pruning rule 7, in lazy-writes.ts). A position is an index among the history's events in time
+// order.
 
 import { bisect, lowerBound } from "../../runtime/index.js";
 import { DIFFERS, READ, REMOVE, SWAP, WRITE, type Problem } from "./model.js";
@@ -16,7 +17,7 @@ export interface Readers {
 }
 
 export function findReaders(problem: Problem): Readers {
-  const { call, expected, kind, result, ret, size } = problem;
+  const { call, expected, kind, ret, size, written } = problem;
   const horizon = new Int32Array(size);
   const last = new Int32Array(size).fill(-1);
   // The first return among the overwriting steps from step i on.
@@ -43,7 +44,7 @@ export function findReaders(problem: Problem): Readers {
     const firstAfter = bisect(0, size, (step) => (call[step] as number) >= (ret[i] as number));
     const limit = firstReturn[firstAfter] as number;
     horizon[i] = limit;
-    for (const calls of [readsOf.get(result[i] as number), refusals]) {
+    for (const calls of [readsOf.get(written[i] as number), refusals]) {
       const before = calls ? lowerBound(calls, limit) : 0;
       if (before > 0) last[i] = Math.max(last[i] as number, (calls as number[])[before - 1] as number);
     }

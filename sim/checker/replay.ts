@@ -2,14 +2,14 @@
 // revisions.ts has checked that the revisions respect real time, and this file checks the results against a model.
 
 import { getOrMake } from "../../runtime/index.js";
-import { HistoryValueAt, type HistoryValue } from "../history.js";
+import type { HistoryValue } from "../history.js";
 import type { Operation } from "./operations.js";
 import { differenceOf, StoreModel, stepsOf, type Difference, type Held } from "./store-model.js";
-import { ToldValues } from "./told.js";
+import { RevealedValues } from "./told.js";
 import type { Verdict } from "./search.js";
 
 /** An operation with the constraint that real time puts on its revision: it cannot be below `floor`. */
-export interface Timed {
+export interface Floored {
   readonly operation: Operation;
   /**
    * The highest revision that any client had seen before the call, and the operation that saw it. 0 is the empty store.
@@ -37,7 +37,7 @@ type Maker =
    * An "unanswered" operation has an unknown outcome. An "answered" one reports this revision, but not whether it
    * created the revision or only read it (see `Slot.maybe`).
    */
-  | { readonly kind: "unanswered" | "answered"; readonly timed: Timed }
+  | { readonly kind: "unanswered" | "answered"; readonly floored: Floored }
   /** A key's TTL expired. */
   | { readonly kind: "expired"; readonly key: string }
   /** A client whose operations are not in the history wrote the revision. */
@@ -56,11 +56,18 @@ interface Choice {
 
 /** The completed operations that report one revision. */
 interface Slot {
-  writer?: Timed;
+  writer?: Floored;
   /** Operations that may or may not have created the revision: deletes that do not report whether they found a key. */
-  readonly maybe: Timed[];
-  readonly readers: Timed[];
+  readonly maybe: Floored[];
+  readonly readers: Floored[];
 }
+
+// A guess's "misfit" says how badly it fits later results, and guesses with a lower misfit are tried first. It ranges
+// from 0, if a later result needs the change, to 5, if one contradicts it (told.ts). No result shows what a client
+// outside the history did, so that guess gets one of two fixed ranks.
+const BEFORE_ALL_GUESSES = -1;
+/** This comes after the guesses that no later result speaks against. */
+const AFTER_PLAUSIBLE_GUESSES = 2.5;
 
 /**
  * Replays a history in revision order on a model of the store, and compares the results.
@@ -76,23 +83,19 @@ export class Replay {
   unexplained: Unexplained | undefined;
   readonly #model: StoreModel;
   readonly #slots = new Map<number, Slot>();
-  readonly #unanswered: readonly Timed[];
+  readonly #unanswered: readonly Floored[];
   /** The unanswered operations that are the current guess for some revision. */
-  readonly #used = new Set<Timed>();
+  readonly #used = new Set<Floored>();
   /** The keys that ever had a TTL. */
   readonly #keysWithTtl: readonly string[];
   /** The declarations that clients outside the history write under some prefix. */
-  readonly #others: readonly Timed[];
+  readonly #others: readonly Floored[];
   /** What the results reveal about each key at each revision. It serves to rank the guesses. */
-  readonly #laterResults: ToldValues;
+  readonly #laterResults: RevealedValues;
   readonly #choices: Choice[] = [];
   /** The memo of dead-end configurations. */
   readonly #failed = new Set<string>();
-  /**
-   * The misfit of the guess that a client outside the history made a revision. Guesses with a lower misfit are tried
-   * first. The others range from 0, if a later result needs the change, to 5, if one contradicts it. So -1 comes before
-   * them all, and 2.5 comes after the guesses that no later result speaks against.
-   */
+  /** The misfit of the guess that a client outside the history made a revision. */
   readonly #othersMisfit: number;
   #lastRevision = 0;
 
@@ -100,13 +103,13 @@ export class Replay {
    * With `triesOthersFirst`, the first guess for each revision is a client outside the history, so pending operations
    * come late.
    */
-  constructor(operations: readonly Timed[], triesOthersFirst = false) {
-    this.#othersMisfit = triesOthersFirst ? -1 : 2.5;
+  constructor(operations: readonly Floored[], triesOthersFirst = false) {
+    this.#othersMisfit = triesOthersFirst ? BEFORE_ALL_GUESSES : AFTER_PLAUSIBLE_GUESSES;
 
     const answered = operations.filter(({ operation }) => operation.revision !== undefined);
     answered.sort((a, b) => (a.operation.revision as number) - (b.operation.revision as number));
-    for (const timed of answered) this.#addToSlot(timed, timed.operation.revision as number);
-    this.#laterResults = new ToldValues(answered.map(({ operation }) => operation));
+    for (const floored of answered) this.#addToSlot(floored, floored.operation.revision as number);
+    this.#laterResults = new RevealedValues(answered.map(({ operation }) => operation));
 
     const open = operations.filter(({ operation: { outcome } }) => outcome === "info" || outcome === "missing");
     this.#unanswered = open.filter(({ operation: { f } }) => !["get", "read", "list", "others"].includes(f));
@@ -116,13 +119,13 @@ export class Replay {
     this.#keysWithTtl = [...new Set(puts.map(({ operation: { key } }) => key))];
   }
 
-  #addToSlot(timed: Timed, revision: number): void {
+  #addToSlot(floored: Floored, revision: number): void {
     const slot = getOrMake(this.#slots, revision, () => ({ maybe: [], readers: [] }));
-    const role = roleOf(timed.operation);
+    const role = roleOf(floored.operation);
     if (role === "writer") {
-      slot.writer = timed;
+      slot.writer = floored;
     } else {
-      (role === "maybe" ? slot.maybe : slot.readers).push(timed);
+      (role === "maybe" ? slot.maybe : slot.readers).push(floored);
     }
     this.#lastRevision = revision;
   }
@@ -130,10 +133,14 @@ export class Replay {
   /** Runs the replay, and gives up after `maxNodes` revisions have been retried. */
   run(maxNodes: number, isExpired?: () => boolean): Verdict {
     // `revision` is the one that the model has reached, and `wrong` is the contradiction found there, if any.
-    let wrong = this.#checkReaders(0);
-    for (let revision = 0; wrong !== undefined || revision < this.#lastRevision;) {
-      // Advance by one revision.
-      if (wrong === undefined) wrong = this.#createRevision(++revision) ?? this.#checkReaders(revision);
+    let revision = 0;
+    let wrong = this.#checkReaders(revision);
+    while (wrong !== undefined || revision < this.#lastRevision) {
+      if (wrong === undefined) {
+        revision++;
+        wrong = this.#createRevision(revision);
+        wrong ??= this.#checkReaders(revision);
+      }
       this.nodes++;
       if (wrong === undefined) continue;
 
@@ -175,11 +182,11 @@ export class Replay {
     for (let choice = this.#choices.at(-1); choice !== undefined; choice = this.#choices.at(-1)) {
       const { revision, changes, makers, made } = choice;
       this.#model.undo(changes);
-      if (made?.kind === "unanswered") this.#used.delete(made.timed);
+      if (made?.kind === "unanswered") this.#used.delete(made.floored);
       const next = makers.pop();
       if (next !== undefined) {
         choice.made = next;
-        if (next.kind === "unanswered") this.#used.add(next.timed);
+        if (next.kind === "unanswered") this.#used.add(next.floored);
         this.#carryOut(next, revision);
         return revision;
       }
@@ -191,17 +198,17 @@ export class Replay {
 
   #carryOut(maker: Maker, revision: number): HistoryValue {
     if (maker.kind === "expired") return this.#model.remove(maker.key);
-    return maker.kind === "other" ? null : this.#model.perform(maker.timed.operation, revision);
+    return maker.kind === "other" ? null : this.#model.perform(maker.floored.operation, revision);
   }
 
   /** Returns all possible causes of a revision in the current state, the most promising last. */
   #makersOf(revision: number): Maker[] {
     const { maybe = [] } = this.#slots.get(revision) ?? {};
     const possible: Maker[] = [
-      ...maybe.map((timed) => ({ kind: "answered", timed }) as const),
+      ...maybe.map((floored) => ({ kind: "answered", floored }) as const),
       ...this.#unanswered
-        .filter((timed) => !this.#used.has(timed))
-        .map((timed) => ({ kind: "unanswered", timed }) as const),
+        .filter((floored) => !this.#used.has(floored))
+        .map((floored) => ({ kind: "unanswered", floored }) as const),
       ...this.#keysWithTtl
         .filter((key) => this.#model.get(key)?.expires)
         .map((key) => ({ kind: "expired", key }) as const),
@@ -209,8 +216,8 @@ export class Replay {
 
     const ranked: { maker: Maker; misfit: number }[] = [];
     for (const maker of possible) {
-      // An operation cannot have made a revision that was known before its call. Only operations have `timed`.
-      if (maker.kind !== "expired" && maker.kind !== "other" && maker.timed.floor >= revision) continue;
+      // An operation cannot have made a revision that was known before its call. Only operations have `floored`.
+      if (maker.kind !== "expired" && maker.kind !== "other" && maker.floored.floor >= revision) continue;
       const misfit = this.#misfitOf(maker, revision);
       if (misfit !== undefined) ranked.push({ maker, misfit });
     }
@@ -218,9 +225,10 @@ export class Replay {
       ranked.push({ maker: { kind: "other" }, misfit: this.#othersMisfit });
     }
 
-    // The sort is descending, so the lowest misfit comes last. Ties go to the latest call: an operation that has long
-    // been pending probably took effect long ago, or never will.
-    return ranked.sort((a, b) => b.misfit - a.misfit || ageOf(b.maker) - ageOf(a.maker)).map(({ maker }) => maker);
+    // The lowest misfit comes last. Among equals, the latest call comes last: an operation that has long been pending
+    // probably took effect long ago, or never will.
+    ranked.sort((a, b) => b.misfit - a.misfit || floorOf(a.maker) - floorOf(b.maker));
+    return ranked.map(({ maker }) => maker);
   }
 
   /**
@@ -233,7 +241,7 @@ export class Replay {
     const after = changed.map(([key]) => this.#model.get(key)?.value ?? null);
     this.#model.undo(changes);
     if (changed.length === 0) return undefined;
-    if (maker.kind === "answered" && differenceOf(maker.timed.operation, answer) !== undefined) return undefined;
+    if (maker.kind === "answered" && differenceOf(maker.floored.operation, answer) !== undefined) return undefined;
     return Math.max(
       ...changed.map(([key, before], i) => this.#laterResults.misfit(key, revision, before, after[i] as string | null)),
     );
@@ -246,15 +254,16 @@ export class Replay {
 
     // Of the operations that may have created this revision, all but the guessed one must have changed nothing.
     const last = this.#choices.at(-1);
-    const maker = last?.revision === revision && last.made?.kind === "answered" ? last.made.timed : undefined;
-    for (const timed of slot.maybe) {
-      if (timed === maker) continue;
+    const maker = last?.revision === revision && last.made?.kind === "answered" ? last.made.floored : undefined;
+    for (const floored of slot.maybe) {
+      if (floored === maker) continue;
       const { changes } = this.#model;
-      const wrong = this.#performAndCompare(timed.operation, revision);
+      const wrong = this.#performAndCompare(floored.operation, revision);
       if (wrong !== undefined) return wrong;
       if (this.#model.changes > changes) {
         this.#model.undo(changes);
-        return this.#wrongAnswer(timed.operation, revision, /* answer: */ null, /* difference: */ { key: undefined });
+        // The result is right, but the operation would have created a second revision. No single key is to blame.
+        return this.#wrongAnswer(floored.operation, revision, /* answer: */ null, /* difference: */ { key: undefined });
       }
     }
 
@@ -293,23 +302,23 @@ export class Replay {
 
     const isVersion = difference.isVersion === true;
     const settled = this.#laterResults.settledBefore(difference.key, revision, isVersion);
-    // A result revealed the key's state at revision `settled`, so guesses up to that revision cannot alter the
-    // mismatch. The exception is the version of a key that was created later, because it depends on all earlier
-    // deletes.
-    return settled >= last.revision && (!isVersion || (held !== undefined && held.created <= settled));
+    // A result revealed the key's state at revision `settled`, so only a later guess can alter the mismatch.
+    if (last.revision > settled) return false;
+    if (!isVersion) return true;
+
+    // The exception is the version of a key that was created later, because it depends on all earlier deletes.
+    return held !== undefined && held.created <= settled;
   }
 
   /** Returns the memo key: which pending operations are used, and the contents of the keys that they can change. */
   #memoKey(revision: number): string {
-    const used = this.#unanswered.flatMap((timed, i) => (this.#used.has(timed) ? [i] : []));
+    const used = this.#unanswered.flatMap((floored, i) => (this.#used.has(floored) ? [i] : []));
     return JSON.stringify([revision, used, this.#model.digest()]);
   }
 }
 
-/**
- * Ranks causes by age. An earlier call has a lower `floor`, hence the minus. A cause without a call counts as oldest.
- */
-const ageOf = (maker: Maker): number => ("timed" in maker ? -maker.timed.floor : 0);
+/** A later call has a higher floor. A cause that is no call has been possible from the start. */
+const floorOf = (maker: Maker): number => ("floored" in maker ? maker.floored.floor : 0);
 
 /** Classifies a completed operation by whether it created its revision or only read it. */
 export function roleOf(operation: Operation): "writer" | "maybe" | "reader" {
@@ -320,18 +329,23 @@ export function roleOf(operation: Operation): "writer" | "maybe" | "reader" {
       return "writer";
     case "put":
       return input === null ? "maybe" : "writer";
-    case "cas":
+    case "cas": {
       if (outcome === "fail") return "reader";
-      return (input as readonly unknown[])[HistoryValueAt.value] === null ? "maybe" : "writer";
+      const [, newValue] = input as readonly unknown[];
+      return newValue === null ? "maybe" : "writer";
+    }
     case "delete":
-      return typeof output !== "boolean" ? "maybe" : output ? "writer" : "reader";
+      if (typeof output !== "boolean") return "maybe";
+      return output ? "writer" : "reader";
     case "putif":
       return (output as { ok: boolean }).ok ? "writer" : "reader";
     case "deleterange":
       return output === 0 ? "reader" : "writer";
     case "txn": {
       const writes = stepsOf(operation).filter(([kind]) => kind === "w");
-      return writes.length === 0 ? "reader" : writes.some(([, , value]) => value !== null) ? "writer" : "maybe";
+      if (writes.length === 0) return "reader";
+      const onlyDeletes = writes.every(([, , value]) => value === null);
+      return onlyDeletes ? "maybe" : "writer";
     }
     default:
       return "reader";

@@ -6,9 +6,9 @@
 import { describeValue } from "../describe.js";
 import { HistoryError, type HistoryList } from "../history.js";
 import { NEVER, type Operation } from "./operations.js";
-import { Replay, roleOf, type Timed, type Unexplained } from "./replay.js";
+import { Replay, roleOf, type Floored, type Unexplained } from "./replay.js";
 import type { Verdict } from "./search.js";
-import { keysOf } from "./store-model.js";
+import { keysOf, type Held } from "./store-model.js";
 import { milliseconds, timeline } from "./timeline.js";
 
 /** What is wrong with a history whose answers name their revisions. */
@@ -30,13 +30,19 @@ export interface Judgement {
   readonly explanation: string;
 }
 
-/** The operations that can be checked only with revisions: see the table of HistoryEvent. */
+/**
+ * The operations that can be checked only with revisions (../history.ts). "others" is no call: it declares that clients
+ * outside the history write the keys with some prefix.
+ */
 const NEEDS_REVISIONS: readonly string[] = ["putfor", "list", "deleterange", "txn", "others"];
 
 const placeOf = ({ f, process, callTime }: Operation): string =>
   `the ${f} of process ${process} called at ${milliseconds(callTime)}`;
 
-/** Whether the history's results include revisions. Throws a HistoryError if only some do. */
+/**
+ * Whether the history's results include revisions. Throws a HistoryError if only some do, or if they have none although
+ * an operation needs them.
+ */
 export function hasRevisions(operations: readonly Operation[]): boolean {
   const answered = operations.filter(({ f, outcome }) => outcome === "ok" || (outcome === "fail" && f === "cas"));
   const withRevision = answered.find(({ revision }) => revision !== undefined);
@@ -51,8 +57,11 @@ export function hasRevisions(operations: readonly Operation[]): boolean {
   if (needsRevisions !== undefined && withoutRevision !== undefined) {
     throw new HistoryError(`${placeOf(needsRevisions)} can be checked only if the results include revisions`);
   }
+  return withRevision !== undefined || needsRevisions !== undefined;
+}
 
-  // A txn with an unknown outcome must have its steps, in its completion (`output`) or its invocation (`input`).
+/** Throws a HistoryError if a txn with an unknown outcome has no steps, in either its completion or its invocation. */
+export function requireTxnSteps(operations: readonly Operation[]): void {
   const txnWithoutSteps = operations.find(({ f, outcome, input, output }) => {
     return f === "txn" && (outcome === "info" || outcome === "missing") && (output ?? input ?? null) === null;
   });
@@ -61,7 +70,6 @@ export function hasRevisions(operations: readonly Operation[]): boolean {
       `${placeOf(txnWithoutSteps)} does not say what it may have done; give its steps with its "info"`,
     );
   }
-  return withRevision !== undefined || needsRevisions !== undefined;
 }
 
 /**
@@ -73,10 +81,10 @@ export function verifyRevisions(
   maxNodes: number,
   isExpired: (() => boolean) | undefined,
 ): Judgement {
-  const timed = withFloors(withoutOthers(operations));
-  const wrong = findRealTimeViolation(timed) ?? findRevisionMadeTwice(timed);
+  const floored = withFloors(hideKeysOfOthers(operations));
+  const wrong = findRealTimeViolation(floored) ?? findRevisionMadeTwice(floored);
   if (wrong !== undefined) return wrong;
-  const { replay, verdict, nodes } = search(timed, maxNodes, isExpired);
+  const { replay, verdict, nodes } = search(floored, maxNodes, isExpired);
   if (verdict === "not-linearizable") return { nodes, ...explainReplay(replay.unexplained as Unexplained) };
   const explanation =
     verdict === "unknown"
@@ -86,9 +94,10 @@ export function verifyRevisions(
 }
 
 /**
- * Removes from list results the keys written by clients outside the history. No other operation may touch these keys.
+ * Removes from list results the keys written by clients outside the history. Throws a HistoryError if any other
+ * operation touches these keys.
  */
-function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
+function hideKeysOfOthers(operations: readonly Operation[]): readonly Operation[] {
   const prefixes = operations.flatMap(({ f, key }) => (f === "others" ? [key] : []));
   if (prefixes.length === 0) return operations;
   const isTheirs = (key: string): boolean => prefixes.some((prefix) => key.startsWith(prefix));
@@ -113,7 +122,7 @@ function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
  * Annotates each operation with its floor: the highest revision that any client had seen before it was called.
  * `operations` must be in call order, because one pass over the returns serves them all.
  */
-function withFloors(operations: readonly Operation[]): Timed[] {
+function withFloors(operations: readonly Operation[]): Floored[] {
   const returned = operations.filter(({ revision, ret }) => revision !== undefined && ret !== NEVER);
   returned.sort((a, b) => a.ret - b.ret);
   let next = 0;
@@ -131,12 +140,15 @@ function withFloors(operations: readonly Operation[]): Timed[] {
 const isHistoricalList = ({ f, input }: Operation): boolean =>
   f === "list" && (input as { at?: number } | null | undefined)?.at !== undefined;
 
-function findRealTimeViolation(timed: readonly Timed[]): Judgement | undefined {
-  for (const { operation, floor, witness } of timed) {
+function findRealTimeViolation(floored: readonly Floored[]): Judgement | undefined {
+  for (const { operation, floor, witness } of floored) {
     const { revision } = operation;
     if (revision === undefined || isHistoricalList(operation)) continue;
     const isWriter = roleOf(operation) === "writer";
-    if (isWriter ? revision > floor : revision >= floor) continue;
+    // A write must create a revision that no client had seen.
+    const lowestAllowed = isWriter ? floor + 1 : floor;
+    if (revision >= lowestAllowed) continue;
+
     const reason = isWriter ? "write into the past" : "stale answer";
     const says = isWriter ? `says that it made revision ${revision}` : `shows revision ${revision}`;
     return refuted(
@@ -149,9 +161,9 @@ function findRealTimeViolation(timed: readonly Timed[]): Judgement | undefined {
   return undefined;
 }
 
-function findRevisionMadeTwice(timed: readonly Timed[]): Judgement | undefined {
+function findRevisionMadeTwice(floored: readonly Floored[]): Judgement | undefined {
   const writers = new Map<number, Operation>();
-  for (const { operation } of timed) {
+  for (const { operation } of floored) {
     const { revision } = operation;
     if (revision === undefined || roleOf(operation) !== "writer") continue;
     const other = writers.get(revision);
@@ -164,13 +176,7 @@ function findRevisionMadeTwice(timed: readonly Timed[]): Judgement | undefined {
 
 function explainReplay(wrong: Unexplained): Omit<Judgement, "nodes"> {
   const { reason, revision, guesses, operation, answer, held, difference } = wrong;
-  // If earlier revisions had to be guessed, the explanation ends by saying that no guess fits.
-  const guessedSubject = guesses === 1 ? "One revision was" : `${guesses} revisions were`;
-  const guessesNote =
-    guesses === 0
-      ? ""
-      : ` ${guessedSubject} made without an answer before; whoever made ${guesses === 1 ? "it" : "them"}, it does not fit.`;
-
+  const guessesNote = describeGuesses(guesses);
   if (operation === undefined) {
     const text = `Revision ${revision}: no answer claims it, and no unanswered operation or expired key can have made it.${guessesNote}`;
     return { verdict: "not-linearizable", reason, explanation: text };
@@ -178,15 +184,24 @@ function explainReplay(wrong: Unexplained): Omit<Judgement, "nodes"> {
 
   // The claim reads, for example: At revision 9 key "a" is <value and version> since revision 7.
   const { key } = difference ?? {};
-  const [found, since] =
-    held === undefined
-      ? ["is absent", ""]
-      : [`is ${describeValue({ value: held.value, version: held.version }, 40)}`, ` since revision ${held.revision}`];
   const claim =
     key === undefined
       ? `At revision ${revision} the right answer is ${describeValue(answer, 40)}.`
-      : `At revision ${revision} key ${JSON.stringify(key)} ${found}${since}.`;
+      : `At revision ${revision} key ${JSON.stringify(key)} is ${describeHeld(held)}.`;
   return refuted(reason, operation, held === undefined ? [] : [held.by], claim + guessesNote, key);
+}
+
+/** If the causes of earlier revisions had to be guessed, returns a sentence which says that no guess fits. */
+function describeGuesses(guesses: number): string {
+  if (guesses === 0) return "";
+  if (guesses === 1) return " One revision was made without an answer before; whoever made it, it does not fit.";
+  return ` ${guesses} revisions were made without an answer before; whoever made them, it does not fit.`;
+}
+
+function describeHeld(held: Held | undefined): string {
+  if (held === undefined) return "absent";
+  const { value, version, revision } = held;
+  return `${describeValue({ value, version }, 40)} since revision ${revision}`;
 }
 
 function refuted(
@@ -206,31 +221,33 @@ function refuted(
   return { verdict: "not-linearizable", nodes: 0, reason, key, operations: ordered, explanation };
 }
 
-/** The budgets of the first two attempts of `search`, which take about half a second and half a minute. */
-const FIRST_ATTEMPT_NODES = 20_000;
-const SECOND_ATTEMPT_NODES = 1_000_000;
+/** The attempts for a history with "others", which has a second order of guesses. They take 0.5 s and 30 s or so. */
+const SHORT_ATTEMPTS = [
+  { nodes: 20_000, triesOthersFirst: false },
+  { nodes: 1_000_000, triesOthersFirst: true },
+];
 
 /**
  * Backtracking with restarts. A wrong early guess can cost billions of steps, so a search that is stuck starts over
  * with another order of guesses. Each order is a complete search, so any verdict holds.
- *
- * Only a history with `others` has a second order, and it gets up to three attempts:
- * 1. the normal order, with a small budget;
- * 2. clients outside the history first, with a larger budget;
- * 3. the normal order again, with all that is left of `maxNodes`.
  */
 function search(
-  timed: readonly Timed[],
+  floored: readonly Floored[],
   maxNodes: number,
   isExpired: (() => boolean) | undefined,
 ): { replay: Replay; verdict: Verdict; nodes: number } {
-  const hasOthers = timed.some(({ operation }) => operation.f === "others");
-  const budgets = hasOthers ? [FIRST_ATTEMPT_NODES, SECOND_ATTEMPT_NODES] : [];
-  for (let attempt = 0, nodes = 0; ; attempt++) {
-    const replay = new Replay(timed, /* triesOthersFirst: */ attempt === 1);
-    const verdict = replay.run(Math.min(budgets[attempt] ?? Infinity, maxNodes - nodes), isExpired);
+  const hasOthers = floored.some(({ operation }) => operation.f === "others");
+  let nodes = 0;
+  for (const attempt of hasOthers ? SHORT_ATTEMPTS : []) {
+    const replay = new Replay(floored, attempt.triesOthersFirst);
+    const verdict = replay.run(Math.min(attempt.nodes, maxNodes - nodes), isExpired);
     nodes += replay.nodes;
-    const isLast = attempt === budgets.length || nodes >= maxNodes || isExpired?.() === true;
-    if (verdict !== "unknown" || isLast) return { replay, verdict, nodes };
+    const isSpent = nodes >= maxNodes || isExpired?.() === true;
+    if (verdict !== "unknown" || isSpent) return { replay, verdict, nodes };
   }
+
+  // The last attempt has the normal order, and all that is left of the budget.
+  const replay = new Replay(floored);
+  const verdict = replay.run(maxNodes - nodes, isExpired);
+  return { replay, verdict, nodes: nodes + replay.nodes };
 }

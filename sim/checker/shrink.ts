@@ -83,7 +83,8 @@ export class Shrinker {
     // The anchor and the culprit are always shown. The latest of the other steps fill the remaining places.
     const essential = anchor ? [anchor.step, culprit] : [culprit];
     const others = kept.filter((step) => step !== culprit);
-    const shown = [...essential, ...others.slice(Math.max(0, others.length - (MOST_SHOWN - essential.length)))];
+    const placesLeft = MOST_SHOWN - essential.length;
+    const shown = [...essential, ...others.slice(-placesLeft)];
     shown.sort((a, b) => a.call - b.call);
     const omitted = essential.length + others.length - shown.length;
     return { steps: shown, culprit, anchor: anchor?.step, freed, omitted };
@@ -164,9 +165,12 @@ export class Shrinker {
   ): { readonly kept: readonly Step[]; readonly freed: number } {
     let kept = [...steps];
     let free: Step[] = [];
-    for (let chunkSize = kept.length >> 1; ; chunkSize >>= 1) {
-      chunkSize = Math.max(1, chunkSize);
-      const before = kept.length;
+    let chunkSize = kept.length;
+    let keptBefore: number;
+    // A removal may make an earlier step redundant, so passes over single steps repeat until nothing changes.
+    do {
+      chunkSize = Math.max(1, chunkSize >> 1);
+      keptBefore = kept.length;
       for (let start = 0; start < kept.length;) {
         if (this.#isSpent()) return { kept, freed: free.length };
 
@@ -181,9 +185,8 @@ export class Shrinker {
           start += chunkSize;
         }
       }
-      // A removal may make an earlier step redundant, so repeat until nothing changes.
-      if (chunkSize === 1 && kept.length === before) return { kept, freed: free.length };
-    }
+    } while (chunkSize > 1 || kept.length < keptBefore);
+    return { kept, freed: free.length };
   }
 }
 
@@ -217,8 +220,7 @@ function stepsAfter(steps: readonly Step[], anchor: Step): Step[] {
 function valueAfter(step: Step, versioned: boolean): InitialValue | undefined {
   if (step.ret === NEVER) return undefined;
   if (step.kind === READ_VERSION) return { value: step.expected, version: step.version };
-  // `next` is the version that the conditional put gave to the key.
-  if (step.kind === PUT_IF) return { value: step.value, version: step.next };
+  if (step.kind === PUT_IF) return { value: step.value, version: step.newVersion };
 
   let value: string | null;
   if (step.kind === READ) {

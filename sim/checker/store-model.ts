@@ -9,8 +9,8 @@ export interface Held {
   readonly value: string;
   readonly version: number;
   /**
-   * True if the real version is at least `version`, and false if it is exactly `version`. A new key starts above all
-   * deleted versions, so its version is uncertain if clients outside the history may have deleted keys.
+   * Whether `version` is only the least version that the key can have, instead of the exact one. A new key starts above
+   * all deleted versions, so its version is uncertain if clients outside the history may have deleted keys.
    */
   readonly isLeast: boolean;
   /** Whether the key has a TTL, and so may expire. */
@@ -64,12 +64,14 @@ export class StoreModel {
   }
 
   /**
-   * Returns all state that can affect later results, for the replay's memo. A key's revisions and its writer cannot, so
-   * they are set to 0.
+   * Returns all state that can affect later results, for the replay's memo. A key's revisions and its writer cannot.
    */
   digest(): unknown {
-    const keys = [...this.#held.keys()].toSorted();
-    return [this.#deletedVersion, keys.map((key) => [key, { ...this.#held.get(key), created: 0, revision: 0, by: 0 }])];
+    const entries = [...this.#held.keys()].toSorted().map((key) => {
+      const { value, version, isLeast, expires } = this.#held.get(key) as Held;
+      return [key, value, version, isLeast, expires];
+    });
+    return [this.#deletedVersion, entries];
   }
 
   undo(changes: number): void {
@@ -93,7 +95,10 @@ export class StoreModel {
     return true;
   }
 
-  /** Sets a key and returns its new version. A null value deletes the key, and returns 1 if it existed and 0 if not. */
+  /**
+   * Sets a key, or deletes it if `value` is null. Returns the model's result of a put: the new version, or the number
+   * of deleted keys.
+   */
   #write(key: string, value: string | null, revision: number, by: Operation, expires = false): number {
     if (value === null) return this.remove(key) ? 1 : 0;
     const before = this.#held.get(key);
@@ -113,15 +118,15 @@ export class StoreModel {
   }
 
   /** Applies an operation, and returns the model's result. */
-  perform(by: Operation, revision: number): HistoryValue {
-    // `by` is the operation by which the store changes, and `f` is the name of its function.
-    const { f, key, input, output } = by;
+  perform(operation: Operation, revision: number): HistoryValue {
+    const { f, key, input, output } = operation;
     if (this.#othersDelete) {
-      for (const [foundKey, version] of versionsFound(by)) this.#learnVersion(foundKey, version);
+      for (const [foundKey, version] of versionsFound(operation)) this.#learnVersion(foundKey, version);
     }
 
     const held = this.#held.get(key);
-    const write = (value: string | null, expires?: boolean): number => this.#write(key, value, revision, by, expires);
+    const write = (value: string | null, expires?: boolean): number =>
+      this.#write(key, value, revision, operation, expires);
     switch (f) {
       case "get":
         return held?.value ?? null;
@@ -144,22 +149,23 @@ export class StoreModel {
         const stored = held?.version ?? 0;
         if (stored !== version) return { ok: false, version: stored };
         write(value);
+        // If the put has created the key, the model may know only a lower bound of its version.
         if (output !== undefined) this.#learnVersion(key, (output as { version: number }).version);
         return { ok: true, version: (this.#held.get(key) as Held).version };
       }
       case "putfor":
-        return write((input as { value: string }).value, true);
+        return write((input as { value: string }).value, /* expires */ true);
       case "list":
-        return this.#list(by);
+        return this.#list(operation);
       case "deleterange": {
         const keys = this.#keysIn(key, input as HistoryRange | undefined);
         for (const keyInRange of keys) this.remove(keyInRange);
         return keys.length;
       }
       case "txn":
-        return stepsOf(by).map(([kind, stepKey, value]): HistoryStep => {
+        return stepsOf(operation).map(([kind, stepKey, value]): HistoryStep => {
           if (kind === "r") return ["r", stepKey, this.#held.get(stepKey)?.value ?? null];
-          this.#write(stepKey, value, revision, by);
+          this.#write(stepKey, value, revision, operation);
           return ["w", stepKey, value];
         });
       case "others":
@@ -177,6 +183,7 @@ export class StoreModel {
     const keys = this.#keysIn(prefix, input as HistoryRange | undefined).toSorted();
     const recorded = output as HistoryList;
     const more = recorded.more && keys.length > recorded.entries.length;
+    // The call does not say whether it asked only for keys, but the result of such a call has null for each value.
     const keysOnly = recorded.entries.some(([, value]) => value === null);
     const entries = keys.slice(0, more ? recorded.entries.length : undefined).map((key) => {
       const { value, version } = this.#held.get(key) as Held;
@@ -204,7 +211,7 @@ export function isIn(key: string, prefix: string, range: HistoryRange | null | u
   return (from === undefined || key >= from) && (before === undefined || before === "" || key < before);
 }
 
-/** What a transaction did, or may have done. */
+/** Returns a transaction's reads and writes: those in its completion, or else those in its invocation. */
 export const stepsOf = ({ output, input }: Operation): readonly HistoryStep[] =>
   ((output ?? input) as readonly HistoryStep[] | undefined) ?? [];
 
@@ -244,16 +251,21 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
     }
     case "list":
       return differenceOfLists(output as HistoryList, answer as HistoryList);
-    case "txn": {
-      const recorded = output as readonly HistoryStep[];
-      const at = (answer as readonly HistoryStep[]).findIndex(
-        ([, , value], i) => recorded[i]?.[HistoryStepAt.value] !== value,
-      );
-      return at < 0 ? undefined : { key: recorded[at]?.[HistoryStepAt.key] };
-    }
+    case "txn":
+      return differenceOfSteps(output as readonly HistoryStep[], answer as readonly HistoryStep[]);
     default:
       return undefined;
   }
+}
+
+/** Returns the first difference between a recorded transaction and the model's. */
+function differenceOfSteps(recorded: readonly HistoryStep[], expected: readonly HistoryStep[]): Difference | undefined {
+  for (let i = 0; i < expected.length; i++) {
+    const recordedValue = recorded[i]?.[HistoryStepAt.value];
+    const expectedValue = expected[i]?.[HistoryStepAt.value];
+    if (recordedValue !== expectedValue) return { key: recorded[i]?.[HistoryStepAt.key] };
+  }
+  return undefined;
 }
 
 /** Returns the first difference between a recorded list and the model's. */

@@ -21,7 +21,7 @@ interface Telling {
 }
 
 /** Indexes what the results of a history reveal about each key, by revision. The replay uses it to rank its guesses. */
-export class ToldValues {
+export class RevealedValues {
   readonly #byKey = new Map<string, Telling>();
   /** The last revision at which each value of each key was observed. */
   readonly #lastSeen = new Map<string, number>();

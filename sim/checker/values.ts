@@ -10,6 +10,12 @@ const FIRST_TREE_ID = 2;
 /** The number of the tree's root node. Nodes are numbered separately from the ids of values. */
 const ROOT = 0;
 
+/** The number of different character codes in a string. */
+const CHAR_CODES = 65_536;
+
+/** Packs a node and the code of the next character into one number. */
+const childKey = (node: number, code: number): number => node * CHAR_CODES + code;
+
 /** How many leading characters `a` and `b` share. Compares in blocks, as the texts of an append workload are long. */
 function commonLength(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
@@ -42,7 +48,7 @@ export class ValueTree {
   readonly #text: string[] = [""];
   readonly #end: number[] = [0];
   readonly #parent: number[] = [ROOT];
-  /** From a node and the next character to the child: key node * 65536 + character. */
+  /** The child of a node for the next character, by `childKey`. */
   readonly #child = new Map<number, number>();
 
   // The depth-first numbers of each node, set by `freeze`. The subtree of a node consists of the nodes whose `#enter`
@@ -74,7 +80,7 @@ export class ValueTree {
     this.#text.push(text);
     this.#end.push(text.length);
     this.#parent.push(node);
-    this.#child.set(node * 65_536 + text.charCodeAt(matched), leaf);
+    this.#child.set(childKey(node, text.charCodeAt(matched)), leaf);
     this.#lastNode = leaf;
     this.#lastText = text;
     this.#depthLimit = Math.max(this.#depthLimit, text.length + 1);
@@ -129,7 +135,7 @@ export class ValueTree {
       if (depth < end) {
         if (text.charCodeAt(depth) !== code) return DEAD;
       } else {
-        const child = this.#child.get(node * 65_536 + code);
+        const child = this.#child.get(childKey(node, code));
         if (child === undefined) return DEAD;
         node = child;
         text = this.#text[node] as string;
@@ -160,8 +166,10 @@ export class ValueTree {
     // Skip the prefix that `text` shares with the last walk: climb from that walk's end to the edge where they part.
     let depth = commonLength(this.#lastText, text);
     let node = depth === 0 ? ROOT : this.#lastNode;
-    while (node !== ROOT && (this.#end[this.#parent[node] as number] as number) >= depth) {
-      node = this.#parent[node] as number;
+    while (node !== ROOT) {
+      const parent = this.#parent[node] as number;
+      if ((this.#end[parent] as number) < depth) break;
+      node = parent;
     }
 
     // Match the rest of the current edge, then go on to the child for the next character.
@@ -172,7 +180,7 @@ export class ValueTree {
         depth += commonLength(label, text.substring(depth, end));
         if (depth < end) break;
       }
-      const child = depth === text.length ? undefined : this.#child.get(node * 65_536 + text.charCodeAt(depth));
+      const child = depth === text.length ? undefined : this.#child.get(childKey(node, text.charCodeAt(depth)));
       if (child === undefined) break;
       node = child;
     }
@@ -191,8 +199,8 @@ export class ValueTree {
     this.#end.push(depth);
     this.#parent.push(parent);
     this.#parent[lower] = upper;
-    this.#child.set(parent * 65_536 + text.charCodeAt(this.#end[parent] as number), upper);
-    this.#child.set(upper * 65_536 + text.charCodeAt(depth), lower);
+    this.#child.set(childKey(parent, text.charCodeAt(this.#end[parent] as number)), upper);
+    this.#child.set(childKey(upper, text.charCodeAt(depth)), lower);
     return upper;
   }
 

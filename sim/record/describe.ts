@@ -86,8 +86,8 @@ export function describeEntry(entry: KvEntry): string {
     case EntryKind.compare:
       return "replicas compare their states";
     case EntryKind.rules:
-      // The short form, [kind, rules], sets only the state machine's version. The long form sets the cluster version
-      // too.
+      // "Rules" is the version of the state machine's logic, which all replicas switch to at this entry. The short
+      // form, [kind, rules], sets only that. The long ("tagged") form also sets the cluster version.
       return entry.length === 2
         ? `rules ${entry[RulesEntryAt.rules]} begin`
         : `cluster version ${entry[TaggedRulesEntryAt.clusterVersion]} begins`;
@@ -120,24 +120,26 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   if (isShardCall(slot)) return describeShardCall(slot, describeSlot);
   switch (slot[0]) {
     case OpKind.put:
-      return `put ${slot[PutAt.key]} ${quote(textOf(slot[PutAt.value]), LONGEST_VALUE)}${forTtl(slot[PutAt.ttlMs])}`;
+      return `put ${slot[PutAt.key]} ${quoted(slot[PutAt.value])}${forTtl(slot[PutAt.ttlMs])}`;
     case OpKind.append:
-      return `append ${slot[AppendAt.key]} ${quote(textOf(slot[AppendAt.text]), LONGEST_VALUE)}`;
+      return `append ${slot[AppendAt.key]} ${quoted(slot[AppendAt.text])}`;
     case OpKind.delete:
       return `delete ${slot[DeleteAt.key]}`;
     case OpKind.putIf:
-      return `put ${slot[PutIfAt.key]} ${quote(textOf(slot[PutIfAt.value]), LONGEST_VALUE)} if version ${slot[PutIfAt.version]}`;
+      return `put ${slot[PutIfAt.key]} ${quoted(slot[PutIfAt.value])} if version ${slot[PutIfAt.version]}`;
     case OpKind.putFor:
-      return `put ${slot[PutForAt.key]} ${quote(textOf(slot[PutForAt.value]), LONGEST_VALUE)} for ${slot[PutForAt.ttlMs]} ms`;
+      return `put ${slot[PutForAt.key]} ${quoted(slot[PutForAt.value])} for ${slot[PutForAt.ttlMs]} ms`;
     case OpKind.increment:
       return `increment ${slot[IncrementAt.key]} by ${slot[IncrementAt.by]}`;
     case OpKind.touch:
       return `touch ${slot[TouchAt.key]} for ${slot[TouchAt.ttlMs]} ms`;
     case OpKind.deleteRange:
       return `delete all of ${slot[DeleteRangeAt.prefix]}*`;
-    case OpKind.transaction:
-      // `touchedByWrite` returns the keys as { read, write }. Each key is listed once.
-      return `transaction on ${[...new Set(Object.values(touchedByWrite(slot)).flat())].join(", ")}`;
+    case OpKind.transaction: {
+      const { read, write } = touchedByWrite(slot);
+      const distinctKeys = [...new Set([...read, ...write])];
+      return `transaction on ${distinctKeys.join(", ")}`;
+    }
     case OpKind.grant:
       return `lease ${slot[GrantAt.lease]} for ${slot[GrantAt.ttlMs]} ms`;
     case OpKind.revoke:
@@ -152,9 +154,10 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
       return `end lease ${slot[EtcdRevokeAt.lease]}`;
     case OpKind.expire:
       return `expire ${slot[ExpireAt.leases].map((lease) => `lease ${lease}`).join(", ")}`;
-    case OpKind.checkpoint:
-      // For example, "lease clock 500 ms, renew lease 3, renew lease 4".
-      return `lease clock ${slot[CheckpointAt.clockMs]} ms${slot[CheckpointAt.renewed].map((lease) => `, renew lease ${lease}`).join("")}`;
+    case OpKind.checkpoint: {
+      const renewals = slot[CheckpointAt.renewed].map((lease) => `renew lease ${lease}`);
+      return [`lease clock ${slot[CheckpointAt.clockMs]} ms`, ...renewals].join(", ");
+    }
   }
 }
 
@@ -170,7 +173,7 @@ function describeStep(step: EtcdStep): string {
     case StepKind.range:
       return `read ${describeRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd])}${atRevision(step[RangeStepAt.revision])}`;
     case StepKind.put:
-      return `put ${fromByteString(step[PutStepAt.key])} ${quote(textOf(step[PutStepAt.value]), LONGEST_VALUE)}`;
+      return `put ${fromByteString(step[PutStepAt.key])} ${quoted(step[PutStepAt.value])}`;
     case StepKind.delete:
       return `delete ${describeRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd])}`;
     case StepKind.txn:
@@ -196,9 +199,11 @@ function describeQuery(query: Query | StreamQuery): string {
       return `read ${query[EntryQueryAt.key]}${atRevision(query[EntryQueryAt.at])}`;
     case QueryKind.list:
       return `list ${query[ListQueryAt.prefix]}*${atRevision(query[ListQueryAt.at])}`;
-    case QueryKind.changes:
-      // For example, "changes to a* from revision 7 on". Revision 0 gives "changes to a* from now on".
-      return `changes to ${query[ChangesQueryAt.prefix]}* from ${query[ChangesQueryAt.from] === 0 ? "now" : `revision ${query[ChangesQueryAt.from]}`} on`;
+    case QueryKind.changes: {
+      const from = query[ChangesQueryAt.from];
+      const start = from === 0 ? "now" : `revision ${from}`;
+      return `changes to ${query[ChangesQueryAt.prefix]}* from ${start} on`;
+    }
     case QueryKind.sizes:
       return `sizes of ${query[ListQueryAt.prefix]}*`;
     case QueryKind.leases:
@@ -220,6 +225,7 @@ function describeQuery(query: Query | StreamQuery): string {
   }
 }
 
+const quoted = (value: Value): string => quote(textOf(value), LONGEST_VALUE);
 const forTtl = (ttlMs: number | undefined): string => (ttlMs === undefined ? "" : ` for ${ttlMs} ms`);
 /** Revision 0 stands for the latest revision, and is not shown. */
 const atRevision = (revision: number): string => (revision === 0 ? "" : ` at revision ${revision}`);
@@ -229,12 +235,13 @@ export function describeAnswers(answers: readonly Result[]): string {
 }
 
 function describeAnswer(answer: Result): string {
+  // A write's result may be a lone revision. A delete or a touch negates it if the key was absent.
   if (typeof answer === "number") return answer < 0 ? "absent" : `revision ${answer}`;
-  const found = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
-  const shardResult = describeShardResult(found);
+  const decoded = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
+  const shardResult = describeShardResult(decoded);
   if (shardResult !== null) return shardResult;
-  if (isFailed(found) || isRefusal(found)) return "refused";
-  return found === null ? "absent" : describeFound(found);
+  if (isFailed(decoded) || isRefusal(decoded)) return "refused";
+  return decoded === null ? "absent" : describeFound(decoded);
 }
 
 /** Describes a result that is an array. The array does not name its kind, so the types of its fields decide. */
@@ -245,7 +252,7 @@ function describeFound(found: readonly unknown[]): string {
   // An etcd transaction: [revision, succeeded, ...].
   if (typeof second === "boolean") return `${second ? "done" : "not done"}, revision ${String(first)}`;
   // A read of one key: [value, version].
-  if (typeof first !== "number") return `${quote(textOf(first as Value), LONGEST_VALUE)} version ${String(second)}`;
+  if (typeof first !== "number") return `${quoted(first as Value)} version ${String(second)}`;
   // A lone number says that the requested revision has been compacted.
   if (found.length === 1) return `the oldest revision is ${first}`;
 
@@ -256,7 +263,8 @@ function describeFound(found: readonly unknown[]): string {
   // A page of a list: [revision, rows, hasMore].
   if (typeof third === "boolean") return `a list of ${second.length}${third ? " and more" : ""}, revision ${first}`;
   // One key's entry: [revision, [key, value, version, ...]].
-  if (typeof second[0] === "string") return `${describeFound(second.slice(1))}, revision ${first}`;
+  const [key, value, version] = second as unknown[];
+  if (typeof key === "string") return `${describeFound([value, version])}, revision ${first}`;
   // A page of changes: [next revision, changes].
   return `changes: ${second.length}, next revision ${first}`;
 }

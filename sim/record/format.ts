@@ -85,7 +85,8 @@ export const MESSAGE_FIELDS = {
   other: ["content", "method", "purpose"],
   "other reply": ["content", "method"],
 
-  // Paxos.
+  // Paxos. A `probe` is a pre-vote. `handover` is the ballot of a leader that is transferring its leadership, or 0.
+  // `membersIndex` is the instance of the sender's newest chosen member list.
   Prepare: ["ballot", "proposer", "seq", "from", "probe", "handover", "membersIndex"],
   "Prepare reply": ["ballot", "requestBallot", "probe", "granted", "commitIndex", "next", "votes", "membersIndex"],
   Accept: ["ballot", "proposer", "seq", "first", "commitIndex", "readContext", "entries", "leaderMember"],

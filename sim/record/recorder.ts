@@ -201,14 +201,12 @@ export class RunRecorder {
     const state = encodeState({ ...newFollower, term, votedFor, commitIndex: snapshotIndex, durableIndex });
     this.#lastStates[server] = state;
 
-    // The snapshot (index `s`, term `st`) replaces the whole log (`x`), and the entries `e` follow from index `f` on.
-    const log = {
-      s: snapshotIndex,
-      st: snapshot?.term ?? 0,
-      x: 1,
-      f: snapshotIndex + 1,
-      e: this.#internEntries(entries),
-    } as const;
+    const log = this.#encodeLogChange({
+      snapshot: { index: snapshotIndex, term: snapshot?.term ?? 0 },
+      discardLog: true,
+      firstIndex: snapshotIndex + 1,
+      entries,
+    });
     this.#add(EventKind.start, server, 0, { ...state, ...log } satisfies StepData);
 
     // A snapshot that is only in its file is recorded when the service restores it.
@@ -241,9 +239,9 @@ export class RunRecorder {
     const changed = Object.entries(now).filter(([name, value]) => String(value) !== String(last[name]));
 
     // An event holds at most one change of the log, so a step may need several. The changed fields go into the first.
-    const parts = changes.length === 0 ? [{}] : changes.map((change) => this.#encodeLogChange(change));
-    parts[0] = { ...(Object.fromEntries(changed) as StepData), ...parts[0] };
-    for (const part of parts) {
+    const [firstChange, ...laterChanges] = changes.map((change) => this.#encodeLogChange(change));
+    const firstPart: StepData = { ...Object.fromEntries(changed), ...firstChange };
+    for (const part of [firstPart, ...laterChanges]) {
       if (Object.keys(part).length === 0) continue;
       this.#add(EventKind.step, server, 0, cause === "" ? part : { ...part, w: cause });
     }
@@ -264,6 +262,7 @@ export class RunRecorder {
   }
 
   apply(server: number, index: number, term: number, command: unknown): void {
+    // A service other than the store passes its own `describe`.
     const isOfStore = this.#options.describe === undefined;
     const changes = isOfStore ? (this.#stores[server] as StoreReplica).apply(command as KvEntry, index, term) : [];
     this.#add(EventKind.apply, server, index, [term, this.#interner.command(command), ...changes]);
@@ -297,7 +296,7 @@ export class RunRecorder {
   /** @internal Records the start of any call of a client, even one that is no operation of a history. */
   call(actor: number, method: string, key: string, argument: string): number {
     const words = [method, key, argument].map((word) => this.#interner.text(word));
-    return this.#add(EventKind.invoke, actor, -1 - actor, words);
+    return this.#add(EventKind.invoke, actor, placeholderProcess(actor), words);
   }
 
   /** @internal Records the end of a call, with a description of its result. */
@@ -315,8 +314,7 @@ export class RunRecorder {
   /** @internal Records the start of an HTTP request, such as "POST /orders". Returns its number for `callEnds`. */
   [Internal.request](actor: number, side: "sent" | "served", text: string): number {
     const words = [text, "", "", side].map((word) => this.#interner.text(word));
-    // As in `call`, `-1 - actor` takes the place of a process id.
-    return this.#add(EventKind.invoke, actor, -1 - actor, words);
+    return this.#add(EventKind.invoke, actor, placeholderProcess(actor), words);
   }
 
   /** @internal Records a write to a TCP connection between two programs. Returns the message's number. */
@@ -380,19 +378,18 @@ export class RunRecorder {
     };
   }
 
-  /**
-   * Encodes a new snapshot, if any, as its index `s` and term `st`, with `x` if it replaces the whole log. Encodes new
-   * entries, if any, as `e`, with their first index `f`.
-   */
   #encodeLogChange({ snapshot, discardLog, firstIndex, entries }: LogChange): StepData {
-    return {
-      ...(snapshot && { s: snapshot.index, st: snapshot.term, ...(discardLog && { x: 1 }) }),
-      ...(firstIndex > 0 && { f: firstIndex, e: this.#internEntries(entries) }),
-    };
-  }
-
-  #internEntries(entries: readonly Entry[]): number[] {
-    return entries.map((entry) => this.#interner.entry(entry));
+    const data: StepData = {};
+    if (snapshot) {
+      data.s = snapshot.index;
+      data.st = snapshot.term;
+      if (discardLog) data.x = 1;
+    }
+    if (firstIndex > 0) {
+      data.f = firstIndex;
+      data.e = entries.map((entry) => this.#interner.entry(entry));
+    }
+    return data;
   }
 
   /** Appends an event and returns its index. `EventColumns` says what `a`, `b` and `data` mean for each kind. */
@@ -410,13 +407,23 @@ export class RunRecorder {
   }
 }
 
+/** A call that is not part of the history has no process, so it is recorded with the index of its client instead. */
+const placeholderProcess = (actor: number): number => -1 - actor;
+
 function judge(history: readonly HistoryEvent[]): RecordedOutcome {
   if (history.length === 0) return { ok: true, text: "not judged" };
   const { verdict, operations } = checkLinearizable(history);
   return { ok: verdict === "linearizable", text: `${verdict}: ${operations} operations` };
 }
 
-function encodeState(figures: ServerFigures): StepData {
-  const { role, term: t, votedFor, leader, commitIndex: c, durableIndex: d, votes } = figures;
-  return { r: ROLES.indexOf(role), t, v: votedFor ?? -1, l: leader ?? -1, c, g: votes.slice(), d };
+function encodeState({ role, term, votedFor, leader, commitIndex, durableIndex, votes }: ServerFigures): StepData {
+  return {
+    r: ROLES.indexOf(role),
+    t: term,
+    v: votedFor ?? -1,
+    l: leader ?? -1,
+    c: commitIndex,
+    g: votes.slice(),
+    d: durableIndex,
+  };
 }

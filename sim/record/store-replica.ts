@@ -14,6 +14,7 @@ import {
   TransactionAt,
   TxnStepAt,
   type EtcdStep,
+  type Int64,
   type LeaderOp,
   type ReadResult,
   type WriteOp,
@@ -23,6 +24,11 @@ import { GroupStore, isShardCall, PLACEMENTS, type Placement } from "../../shard
 import type { ShardFigures, StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
+
+function isSameResult(a: ReadResult, b: ReadResult): boolean {
+  if (a === null || b === null) return a === b;
+  return a[ReadResultAt.version] === b[ReadResultAt.version] && a[ReadResultAt.value] === b[ReadResultAt.value];
+}
 
 /**
  * Mirrors one server's store for `RunRecorder`, by applying the same log entries to a second store. This is the only
@@ -61,13 +67,7 @@ export class StoreReplica {
     for (const key of new Set([...before.keys(), ...after.keys()])) {
       const old = before.get(key) ?? null;
       const now = after.get(key) ?? null;
-      const isUnchanged =
-        now === null
-          ? old === null
-          : old?.[ReadResultAt.version] === now[ReadResultAt.version] &&
-            old[ReadResultAt.value] === now[ReadResultAt.value];
-      if (isUnchanged) continue;
-      changes.push(this.#encodeChange(key, old, now));
+      if (!isSameResult(old, now)) changes.push(this.#encodeChange(key, old, now));
     }
     return changes;
   }
@@ -89,10 +89,10 @@ export class StoreReplica {
     const ownShard = this.#store.slots.get(shard);
     if (ownShard !== undefined) return { state: ownShard.state, epoch: ownShard.epoch };
 
-    // The shard map keeps each shard's placement as JSON under a key. The query returns [value, version], or null if
-    // the key is missing, which is treated as a placement without an owner.
-    const [stored = "{}"] = this.#store.query(PLACEMENTS + shard) ?? [];
-    const { owner, epoch } = JSON.parse(textOf(stored)) as Placement;
+    // The shard map keeps each shard's placement as JSON under a key.
+    const stored = this.#store.query(PLACEMENTS + shard);
+    if (stored === null) return null;
+    const { owner, epoch } = JSON.parse(textOf(stored[ReadResultAt.value])) as Placement;
     return owner ? { state: `owner ${owner.name}`, epoch } : null;
   }
 
@@ -115,10 +115,10 @@ export class StoreReplica {
     switch (op[0]) {
       case OpKind.revoke:
       case OpKind.etcdRevoke:
-        yield* this.#store.leases.get(op[RevokeAt.lease])?.keys ?? [];
+        yield* this.#keysOfLease(op[RevokeAt.lease]);
         return;
       case OpKind.expire:
-        for (const lease of op[ExpireAt.leases]) yield* this.#keysOf([OpKind.etcdRevoke, lease]);
+        for (const lease of op[ExpireAt.leases]) yield* this.#keysOfLease(lease);
         return;
       case OpKind.checkpoint:
       case OpKind.compact:
@@ -138,6 +138,10 @@ export class StoreReplica {
       default:
         yield* touchedByWrite(op).write;
     }
+  }
+
+  #keysOfLease(id: Int64): Iterable<string> {
+    return this.#store.leases.get(id)?.keys ?? [];
   }
 
   *#keysOfSteps(steps: readonly EtcdStep[]): Iterable<string> {

@@ -113,9 +113,7 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "checker-keeps-its-first-guesses",
     bug: "a stuck search starts over with the same order of guesses",
-    edits: [
-      ["sim/checker/revisions.ts", "new Replay(timed, /* triesOthersFirst: */ attempt === 1)", "new Replay(timed)"],
-    ],
+    edits: [["sim/checker/revisions.ts", "new Replay(floored, attempt.triesOthersFirst)", "new Replay(floored)"]],
     scripts: ["test/sim/checker-revisions.test.ts"],
   },
 ];
