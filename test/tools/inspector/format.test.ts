@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 
 import { QueryKind, Refused, type Query } from "../../../kvraft/index.js";
+import { OpKind } from "../../../kvraft/internal.js";
 import { encode } from "../../../runtime/index.js";
-import { describeAnswers, describeQueries } from "../../../sim/record/describe.js";
+import { EntryKind } from "../../../service/internal.js";
+import { describeAnswers, describeEntry, describeQueries, type KvEntry } from "../../../sim/record/describe.js";
 
 const ROW = ["a", "1", 2, 7, 8];
 
@@ -16,6 +18,25 @@ test.each<[question: Query, words: string]>([
   [[QueryKind.renewLease, 3], "keep lease 3"],
 ])("a recording shows the query %j as “%s”", (question, words) => {
   expect(describeQueries([question])).toBe(words);
+});
+
+test.each<[command: unknown, words: string]>([
+  [[OpKind.checkpoint, 2, 500, []], "lease clock 500 ms"],
+  [[OpKind.checkpoint, 2, 500, [3, 4]], "lease clock 500 ms, renew lease 3, renew lease 4"],
+  [
+    [
+      OpKind.transaction,
+      [],
+      [
+        [OpKind.put, "b", "1"],
+        [OpKind.get, "a"],
+      ],
+      [[OpKind.delete, "b"]],
+    ],
+    "transaction on a, b",
+  ],
+])("a recording shows the command %j as “%s”", (command, words) => {
+  expect(describeEntry([EntryKind.plain, command] as KvEntry)).toBe(words);
 });
 
 test.each<[answer: unknown, words: string]>([
