@@ -172,7 +172,7 @@ const ARGUMENT_SHAPES: Partial<Record<HistoryFunction, Shape>> = {
     is: (value) => isObject(value) && isText(value["value"]) && isCount(value["ttlMs"]),
     words: "{ value, ttlMs } with a string and an integer",
   },
-  list: { is: isRange, words: "{ after, before, at } with strings and a revision, or nothing" },
+  list: { is: isRange, words: "{ after, from, before, at } with strings and a revision, or nothing" },
   deleterange: { is: isRange, words: "{ from, before } with strings, or nothing" },
   txn: { is: (value) => isNothing(value) || isSteps(value), words: 'a list of ["r" or "w", key, value], or nothing' },
 };

@@ -44,6 +44,7 @@ describe("checker: history files", () => {
     ],
     "value of a cas": [line({ f: "cas", value: ["1"] }), `value of invoke cas is ["1"], expected [expected, new]`],
     "value of a putif": [line({ f: "putif", value: "1" }), "expected { value, version }"],
+    "value of a list": [line({ f: "list", value: { from: 1 } }), "expected { after, from, before, at }"],
     "outcome of a get": [
       `${line({ f: "get" })}\n${line({ f: "get", type: "ok", value: 1 })}`,
       "line 2: value of ok get is 1",
