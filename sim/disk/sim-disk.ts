@@ -238,14 +238,23 @@ export class SimDisk {
     return file;
   }
 
+  /**
+   * A rename within a directory is atomic. A move to another directory is one change in each, so until both are synced,
+   * a power loss may leave the file in both or in neither.
+   */
   #rename(from: string, to: string): void {
     const inode = this.#inode(from);
     const [directory, name] = this.#split(from);
-    const [, newName] = this.#split(to);
-    changeNames(directory, (names) => {
-      names.delete(name);
-      names.set(newName, inode);
-    });
+    const [newDirectory, newName] = this.#split(to);
+    if (newDirectory === directory) {
+      changeNames(directory, (names) => {
+        names.delete(name);
+        names.set(newName, inode);
+      });
+    } else {
+      changeNames(directory, (names) => names.delete(name));
+      changeNames(newDirectory, (names) => names.set(newName, inode));
+    }
   }
 
   #remove(path: string): void {

@@ -35,6 +35,21 @@ describe("the simulated disk", () => {
     expect([...found].sort()).toEqual(["f", "f g", "g"]);
   });
 
+  test("a rename moves a file to another directory, durably once both are synced", () =>
+    simulate({ seed: SEED }, async (runtime) => {
+      const machine = await withFile(runtime);
+      const disk = machine.mount();
+      await disk.makeDirectory("/e");
+      await disk.rename("/d/f", "/e/g");
+      expect([machine.names("/d"), machine.names("/e")]).toEqual([[], ["g"]]);
+
+      await disk.syncDirectory("/e");
+      await disk.syncDirectory("/d");
+      machine.losePower();
+      expect(machine.names("/d")).toEqual([]);
+      expect(await textOf(machine, "/e/g")).toBe("synced");
+    }));
+
   test("a dead process's operations neither end nor do anything, and its lock is gone", () =>
     simulate({ seed: SEED }, async (runtime) => {
       const machine = await withFile(runtime);
