@@ -66,9 +66,13 @@ export class LinkCall implements Handled {
 
   /** Marks the reply as lost. The caller's call fails after a delay. */
   lose(link: Link): void {
-    // `draw` samples the fate of a message on the link. Its `noticeMs` is set only if that message would be lost.
-    // Otherwise it is 0, and the minimum of the network's range applies.
-    this.giveUp(this.network.draw(link).noticeMs || this.network.conditions.noticeMs[0]);
+    // Sample the fate that the reply would have had. Only a randomly lost message has a `noticeMs` above 0.
+    const delivery = this.network.draw(link);
+    this.giveUp(delivery.noticeMs || this.minNoticeMs(link));
+  }
+
+  private minNoticeMs(link: Link): number {
+    return (link.conditions ?? this.network.conditions).noticeMs[0];
   }
 
   describe(): string {
@@ -109,9 +113,9 @@ export class LinkCall implements Handled {
     const delivery = network.draw(link);
     // The observer may intervene, and drop, delay or duplicate the message.
     const diversion = observer.sent?.(message);
-    if (diversion?.drop) return this.drop(message, "intervention", delivery);
-    if (link.isCut) return this.drop(message, "cut", delivery);
-    if (delivery.isLost) return this.drop(message, "loss", delivery);
+    if (diversion?.drop) return this.drop(message, link, "intervention", delivery);
+    if (link.isCut) return this.drop(message, link, "cut", delivery);
+    if (delivery.isLost) return this.drop(message, link, "loss", delivery);
 
     const heldMs = message.leg === "request" ? link.to.heldMs(this.method) : 0;
     const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0) + heldMs;
@@ -150,10 +154,10 @@ export class LinkCall implements Handled {
     }
   }
 
-  private drop(message: NetMessage, why: NetLoss, delivery: Delivery): void {
+  private drop(message: NetMessage, link: Link, why: NetLoss, delivery: Delivery): void {
     this.network.observer.dropped?.(message, why);
     // Only a randomly lost message has a sampled `noticeMs`. For any other, use the minimum plus the link's latency.
-    this.giveUp(delivery.isLost ? delivery.noticeMs : this.network.conditions.noticeMs[0] + delivery.delayMs);
+    this.giveUp(delivery.isLost ? delivery.noticeMs : this.minNoticeMs(link) + delivery.delayMs);
   }
 
   /** Resolves the call to null, which means "no reply", unless a reply arrives within `afterMs`. */

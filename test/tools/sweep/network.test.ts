@@ -120,6 +120,22 @@ describe("the link network", () => {
       expect(runtime.clock.now()).toBeGreaterThan(4 * 70);
     }));
 
+  test.each(["is cut", "leads to a host that is down"])("fails after the link's own noticeMs if the link %s", (fault) =>
+    simulate({ seed: SEED }, async (runtime) => {
+      const { end, network } = setUp(runtime, { delayMs: [1, 1], noticeMs: [70, 70] });
+      for (const link of [network.link("a", "b"), network.link("b", "a")]) {
+        link.conditions = { ...network.conditions, noticeMs: [500, 500] };
+      }
+      if (fault === "is cut") {
+        network.link("a", "b").cut();
+      } else {
+        network.host("b").crash();
+      }
+      expect(await end.call("Echo.Say", 1)).toBeNull();
+      expect(runtime.clock.now()).toBe(501);
+    }),
+  );
+
   test("delivers a request twice, and its caller gets one reply", () =>
     simulate({ seed: SEED }, async (runtime) => {
       const { end, log, calls } = setUp(runtime, { duplicate: 1, duplicateMs: [5, 5] });
