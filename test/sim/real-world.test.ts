@@ -148,6 +148,22 @@ test("synchronous calls, output, mocks and HTTP in memory work", async () => {
   expect(fs.readFileSync(file, "utf8")).toContain(process.version);
 });
 
+test("fetch works with a data: URL and with a mock dispatcher", async () => {
+  const mocked = new Error("mocked");
+  class MockAgent {
+    dispatch(): never {
+      throw mocked;
+    }
+  }
+  // Node loads `fetch` on its first use, which must not happen in the run.
+  await fetch("data:,");
+  await virtually(async () => {
+    expect(await (await fetch("data:,hello")).text()).toBe("hello");
+    const options = { dispatcher: new MockAgent() as never };
+    await expect(fetch("http://mock.invalid/", options)).rejects.toMatchObject({ cause: mocked });
+  });
+});
+
 describe("process.exit", () => {
   test.each<[string, (exit: () => never) => unknown]>([
     ["at once", (exit) => exit()],
