@@ -22,8 +22,8 @@ export const INVARIANTS = {
   /** Violated when a read misses an earlier write of its clerk to that key, or sees a later one. */
   readOrder: "a client's reads keep their place among its writes",
   /**
-   * Violated when a call times out at the wrong time, a failed read reports `maybeApplied`, or a leadership transfer
-   * falsely reports success.
+   * Violated when a client is misinformed about the fate of its call. For example, the call times out at the wrong
+   * time, a failed read reports `maybeApplied`, or a leadership transfer falsely reports success.
    */
   errorFate: "errors tell the truth",
   /** Violated when SESSION_EXPIRED occurs below the session limit. */
@@ -82,23 +82,23 @@ export const INVARIANTS = {
 
   // For workloads with many TTLs, and for periodic jobs.
   /**
-   * Violated when a key that was written while the wall clocks were right has too little of its TTL left, or over 700
-   * ms more than it should.
+   * Violated when a key's deadline has moved earlier, or over 700 ms later. It applies to keys that were written while
+   * the wall clocks were right.
    */
   ttlDeadline: "a key keeps its deadline through wrong clocks and suspends",
   /**
-   * Violated when after an outage of the whole cluster, a key has too little of its TTL left. If the wall clocks are
-   * right, the key must not have over 700 ms too much either.
+   * Violated when an outage of the whole cluster has moved a key's deadline earlier. If the wall clocks are right, the
+   * deadline must not move over 700 ms later either.
    */
   ttlDowntime: "a TTL counts the time for which the cluster was down, and no more",
   /**
-   * Violated when after healing, a series of leaders has served for twice a key's TTL plus a second, and the key still
-   * exists (checked at cluster version 2).
+   * Violated when a key still exists after successive leaders have together served for twice its TTL plus a second. It
+   * is checked after healing, at cluster version 2.
    */
   ttlEnds: "a TTL runs out in time, although leaders change",
   /**
-   * Violated when a leader expires a lease twice, or logs a batch of expiries that is too large. A leader may also log
-   * at most two partly filled batches for each distinct deadline.
+   * A leader expires the leases that are due together in one log entry, a batch. Violated when a batch is too large, a
+   * leader expires a lease twice, or it logs more than two small batches per distinct deadline.
    */
   expiryEntries: "expiries are batched, and proposed once",
   /**
@@ -107,8 +107,8 @@ export const INVARIANTS = {
    */
   jobOnce: "no period of a job runs twice",
   /**
-   * Violated when a job runs periods that are not due faster than its usual pace. A period is not due if it lies in the
-   * future, or over a minute before the start of the run.
+   * A wrong clock can make a job run periods that are far from the true time: over a minute in the future, or over a
+   * minute before the simulation began. Violated when such runs come faster than the job's usual pace.
    */
   jobBurst: "a wrong clock causes no burst of runs",
 
@@ -168,8 +168,8 @@ export const INVARIANTS = {
    */
   goneFilesNoticed: "a node without its files takes no part",
   /**
-   * Violated when as many voters are killed as the cluster says it can spare, and then a group has no leader, or a new
-   * client is not served.
+   * A cluster reports how many voter failures it tolerates, and the operator kills that many. Violated when a group
+   * then has no leader, or a new client is not served.
    */
   spareVoters: "as many voters may fail as the cluster says",
   /** Violated when one of a new node's consensus groups has made it a voter, while another has sent it nothing. */
@@ -177,8 +177,8 @@ export const INVARIANTS = {
   /** Violated when an operator's command still runs 45 s after the last fault. */
   commandsFinish: "every accepted command finishes",
   /**
-   * Violated when an operator's command fails with an unexpected code, or although no fault was active and no node has
-   * stopped for 8 s.
+   * Violated when an operator's command fails without a cause in the run. A fault or a stopped node excuses transient
+   * errors for 8 s.
    */
   commandsWork: "a command fails only for a reason",
   /**
@@ -206,16 +206,20 @@ export const INVARIANTS = {
    */
   staysWritable: "repairs and moves leave the store able to write",
   /**
-   * Violated when a call hangs while disks are full, a refused write is applied, or writes do not resume unless the
-   * disks grow.
+   * Violated when a call hangs while disks are full, a refused write is applied, or only larger disks would let writes
+   * resume.
    */
   spaceReturns: "a full disk serves reads and deletes, and frees itself",
-  /** Violated when a comparison or the checksum of a snapshot raises a false alarm. */
+  /**
+   * Violated when a node reports a wrong checksum of a snapshot, or reports diverged replicas although the run has not
+   * corrupted any on purpose.
+   */
   replicasAgree: "replicas differ only if a step has made them",
   /** Violated when an abandoned group still serves a shard long after it could reach the shard map. */
   abandonedIsSilent: "an abandoned group that returns serves nothing",
   /**
-   * Violated when disks are slow and the leader stays, and a get waits for a disk sync, or a put for more than a few.
+   * Violated when a get waits for a disk sync, or a put for more than a few. It is checked on slow disks, while the
+   * leader does not change.
    */
   callsBounded: "a call takes a few syncs and round trips",
 
@@ -285,8 +289,8 @@ export const INVARIANTS = {
   /** Violated when a server commits, passes on or recovers a value that is not chosen. */
   committedChosen: "what is committed is chosen",
   /**
-   * Violated when a leader proposes new members before all earlier instances are chosen, or proposes a later instance
-   * in the same ballot.
+   * A change of the members is a "stop sign": the last proposal of its ballot. Violated when a leader proposes anything
+   * after one in the same ballot, or proposes one before all earlier instances are chosen.
    */
   stopSign: "members are proposed when all before them is chosen, and nothing behind them",
   /** Violated when a leader keeps its ballot after new members are chosen, or skips a chosen change of the members. */
@@ -303,7 +307,7 @@ export const INVARIANTS = {
   changeInTurn: "a change waits for the last one, and for a commit in its term",
   /** Violated when a leader removes itself, or turns a voter into a learner. */
   votersStay: "no leader removes itself, or demotes a voter",
-  /** Violated when a server votes without having caught up as a learner. */
+  /** Violated when a change of the members adds a voter that was not a learner before. */
   learnerFirst: "a new voter was a learner",
   /** Violated when a leader acts on an older request of the operator than the one that the members already follow. */
   generationGrows: "the generation of the members only grows",

@@ -9,7 +9,7 @@ import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { isSameMembers } from "../invariants/members.js";
 import type { Plan } from "../plan/plan.js";
 
-const LARGE = 64 << 10;
+const LARGE_VALUE_BYTES = 64 << 10;
 /** Evictions are counted only in plans that allow fewer sessions than this. Most plans allow thousands. */
 const FEW_SESSIONS = 100;
 /** A session and a sequence number are packed into one map key, which assumes fewer writes per session than this. */
@@ -26,9 +26,11 @@ interface Seen {
   /** The last index of the latest write of entries, whether or not that is durable yet. */
   lastWrittenIndex: number;
   snapshotIndex: number;
-  /** The number of committed voters, the generation of the latest members, and whether those are uncommitted. */
+  /** The number of voters among the committed members. */
   voters: number;
+  /** The generation of the latest members, committed or not. */
   generation: number;
+  /** Whether the latest members are still uncommitted. */
   isChanging: boolean;
   /** Whether the server suspects that its leader has died. */
   suspectsLeader: boolean;
@@ -66,7 +68,8 @@ export class Coverage implements ClusterObserver {
   #sessionsOpened = 0;
   /** The index of the entry that first carried each request, by session and number of its first write. */
   readonly #requests = new Map<number, number>();
-  readonly #repeated = new Set<number>();
+  /** The indexes of the entries that are already counted as retries. Every server applies each of them. */
+  readonly #retryIndexes = new Set<number>();
   /** How often a server became leader. */
   elections = 0;
   /** How often a server became leader by a leadership transfer. */
@@ -102,6 +105,7 @@ export class Coverage implements ClusterObserver {
     const lastIndex = (stored.snapshot?.index ?? 0) + stored.rows.length;
     if (tornBytes > 0) this.mark("tornTail");
     if (stored.snapshot !== null) this.mark("recoveredSnapshot");
+    // Recovery has found an older snapshot than the last one that the server had taken.
     if ((stored.snapshot?.index ?? 0) < before.snapshotIndex) this.mark("snapshotNotKept");
     if (before.writesInFlight > 0) this.mark(lastIndex < before.lastWrittenIndex ? "lostUnsynced" : "keptUnsynced");
 
@@ -143,7 +147,7 @@ export class Coverage implements ClusterObserver {
   }
 
   invoked({ operation }: ClusterEventOf<"invoked">): void {
-    if ((operation.bytes ?? 0) >= LARGE) this.mark("largeValue");
+    if ((operation.bytes ?? 0) >= LARGE_VALUE_BYTES) this.mark("largeValue");
   }
 
   returned({ end }: ClusterEventOf<"returned">): void {
@@ -175,7 +179,7 @@ export class Coverage implements ClusterObserver {
   membersChanged({ server, latest, committed }: ClusterEventOf<"membersChanged">): void {
     const seen = this.#at(server);
     const voters = committed.members.filter(({ isVoter }) => isVoter).length;
-    // A Paxos leader is a candidate again by the time that it reports the commit.
+    // Only the leader's report counts. That includes candidates, because a Paxos leader campaigns anew after a change.
     if (seen.role !== "follower" && voters !== seen.voters) {
       this.mark(voters > seen.voters ? "voterAdded" : "voterRemoved");
     }
@@ -197,7 +201,7 @@ export class Coverage implements ClusterObserver {
 
   #onBatch(index: number, entry: Batch<unknown>, answers: Results): void {
     if (answers === null) return this.mark("sessionExpired");
-    // An answer in bytes counts as a refusal, because the answer to a plain successful write is a number.
+    // A plain successful write returns a number. Other results are encoded as bytes, and count as refusals here.
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");
 
     // A request that appears at a second index is a retry, which the session has suppressed.
@@ -206,8 +210,8 @@ export class Coverage implements ClusterObserver {
     const first = this.#requests.get(key);
     if (first === undefined) {
       this.#requests.set(key, index);
-    } else if (first !== index && !this.#repeated.has(index)) {
-      this.#repeated.add(index);
+    } else if (first !== index && !this.#retryIndexes.has(index)) {
+      this.#retryIndexes.add(index);
       this.mark("duplicateSuppressed");
     }
   }
@@ -273,7 +277,8 @@ export class Coverage implements ClusterObserver {
         this.mark(ok ? "transferDone" : "transferFailed");
         if (ok) this.handOvers++;
       } else if (type === "readReady") {
-        // A read that is ready on a flush, and not on a follower's reply, has needed no round trip.
+        // The input "flush" only tells the core to act on its queued work. A read that is ready then, and not on a
+        // follower's reply, has needed no round trip.
         if (input.type === "flush" && leaseReads) this.mark("readByLease");
         if (reads.length > 1) this.mark("readBatch");
       }

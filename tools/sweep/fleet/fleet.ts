@@ -18,15 +18,18 @@ import { Pool } from "./pool.js";
 
 /** Every awaited condition must hold within this time after the last fault has ended. */
 const LIVENESS_MS = 45_000;
-/** On slow disks it may take this many syncs more. The longest waits are for commands that move several shards. */
-const LIVENESS_SYNCS = 150;
-/** On slow disks, `AFTERMATH_MS` is extended by this many syncs. */
-const AFTERMATH_SYNCS = 20;
+/**
+ * On slow disks, `LIVENESS_MS` grows by the duration of this many disk syncs. The longest waits are for commands that
+ * move several shards.
+ */
+const LIVENESS_EXTRA_SYNCS = 150;
 /**
  * A command may fail for this long after a fault has ended or a node has stopped. That leaves time for an election, a
  * reconnection, and the refresh of a stale status.
  */
 const AFTERMATH_MS = 8000;
+/** On slow disks, `AFTERMATH_MS` grows by the duration of this many disk syncs. */
+const AFTERMATH_EXTRA_SYNCS = 20;
 const RECONNECT_MS = 3000;
 /** The time of day at which a run begins. It makes revisions as large as in a real restore. */
 const EPOCH_MS = Date.UTC(2030, 0, 1);
@@ -76,10 +79,10 @@ export class Fleet {
   slowSyncMs = 0;
   #stoppedAtMs = -Infinity;
   /**
-   * When a replica last learned that it is wrong. It then withdraws ("recalls") what it has served, so a backup that it
-   * is sending fails.
+   * When a node last found that its replica differs from the others. That explains a failed backup, because the node
+   * stops sending data that it cannot trust.
    */
-  #recalledAtMs = -Infinity;
+  #divergenceFoundAtMs = -Infinity;
   #break: () => void = () => {};
   #hosts = 0;
   #streams = 0;
@@ -108,6 +111,7 @@ export class Fleet {
       settings: {
         engine,
         electionTimeout,
+        // Without this limit on the log, `FleetMachine` makes the node take a snapshot every few writes instead.
         ...(plan.earlySnapshots !== true && { maxRaftState }),
         // Nodes with a small log also page it, and stream their snapshots.
         logMemoryBytes: maxRaftState / 4,
@@ -194,7 +198,7 @@ export class Fleet {
     const { clock } = this;
     const beganAtMs = clock.now();
     const check = (): void => {
-      const limitMs = LIVENESS_MS + LIVENESS_SYNCS * this.slowSyncMs;
+      const limitMs = LIVENESS_MS + LIVENESS_EXTRA_SYNCS * this.slowSyncMs;
       const leftMs = Math.max(this.calmAtMs, beganAtMs) + limitMs - clock.now();
       if (leftMs > 0) {
         timer = clock.setTimeout(check, leftMs);
@@ -226,6 +230,7 @@ export class Fleet {
   ): Promise<T> {
     const what = `"${name}" on ${site.name}`;
     let state = "it has reported nothing";
+    // `Interruptions` makes the attempts. It may abort `signal` after some calls of `onStep`, one for each report.
     const attempt = async (signal: AbortSignal, onStep: () => void): Promise<T> => {
       const client = this.connect(site, { secret, nodes: this.#addressesToTry(site) });
       const report = (progress: string): void => {
@@ -257,6 +262,7 @@ export class Fleet {
     };
 
     this.note(what);
+    // A step that shuts the site down first waits until this count of running commands is 0.
     site.commands++;
     const finished = this.within("commandsFinish", () => `${what} has not finished; ${state}`, repeat());
     return finished.finally(() => site.commands--);
@@ -277,12 +283,12 @@ export class Fleet {
 
   /** Whether the run explains why an attempt at a command, which began at `beganAtMs`, has failed with `code`. */
   #isExcused(code: string, beganAtMs: number, wasJoinerStarting: boolean): boolean {
-    if (code === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) return true;
+    if (code === "BACKUP_INTERRUPTED" && this.#divergenceFoundAtMs >= beganAtMs) return true;
     // On a slow disk, a new node takes longer to open its files than the leader waits for it.
     if (code === "NODE_UNREACHABLE" && wasJoinerStarting) return true;
 
     const lastDisturbedAtMs = Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs);
-    const recoveredAtMs = lastDisturbedAtMs + AFTERMATH_MS + AFTERMATH_SYNCS * this.slowSyncMs;
+    const recoveredAtMs = lastDisturbedAtMs + AFTERMATH_MS + AFTERMATH_EXTRA_SYNCS * this.slowSyncMs;
     return beganAtMs < recoveredAtMs && TRANSIENT_CODES.includes(code);
   }
 
@@ -302,7 +308,7 @@ export class Fleet {
       if (isFalseAlarm) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
 
       if (!text.startsWith("this replica differs")) return;
-      this.#recalledAtMs = this.clock.now();
+      this.#divergenceFoundAtMs = this.clock.now();
       service.site.onRebuild?.(service);
     };
     return { ...logger, error };

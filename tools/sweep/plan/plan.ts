@@ -45,7 +45,7 @@ const kv = allOf(
   {
     /** A server refuses writes when more than this many bytes are waiting to be applied. */
     maxPendingBytes: integer(1),
-    /** How large the store may get, by server: the limits of the leader count. Default: no limits. */
+    /** How large the store may get, by server. The current leader's limits apply. Default: no limits. */
     limits: listOf(stateLimits, "limits of each server"),
     /**
      * The session of a client that has not written for this long may be evicted. Default: a quarter of the chaos phase.
@@ -54,8 +54,8 @@ const kv = allOf(
     /** The size of the store's history of earlier revisions. Default: no history. */
     historyBytes: integer(),
     /**
-     * Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no
-     * limit.
+     * The maximum size of a reply, and of a log entry that expires leases. Whole nodes ignore it, because their
+     * transport sets that limit. Default: no limit.
      */
     maxReplyBytes: integer(100),
     /** If set, small snapshots are taken and restored in chunks like large ones, and each chunk takes this long. */
@@ -97,6 +97,7 @@ export const network = allOf(
   {
     delayMs: range,
     loss: rate,
+    /** The fraction of messages that are delayed by `slowMs`. */
     slow: rate,
     slowMs: range,
     late: rate,
@@ -183,8 +184,8 @@ const groupFields = {
   faults: listOf(fault, "faults"),
 };
 /** After the chaos phase, each server's syncs and all messages take this much longer, for good. */
-const slow = allOf({ syncMs: listOf(ms, "times of each server"), delayMs: ms });
-const group = allOf(groupFields, { slow });
+const lastingSlowness = allOf({ syncMs: listOf(ms, "times of each server"), delayMs: ms });
+const group = allOf(groupFields, { slow: lastingSlowness });
 export type GroupPlan = Of<typeof group>;
 
 const plan = allOf(
@@ -221,13 +222,17 @@ const plan = allOf(
     ...scaleLoads,
     /** If set, the servers have wall clocks, which may be wrong, and their machines may be suspended. */
     clocks: clockPlan,
-    slow,
+    /** If set, this is a "slow plan": its disks and links stay slow after the chaos phase. */
+    slow: lastingSlowness,
     /**
      * After the other loads, calls arrive at this interval. Each must finish within the time of a few disk syncs and
      * round trips.
      */
     steadyLoad: allOf({ everyMs: positive(), rounds: integer(1, 10_000) }),
-    /** If true, whole nodes ignore `kv.maxRaftState`, and take an early snapshot every few writes. */
+    /**
+     * If true, whole nodes ignore `kv.maxRaftState`. Every few writes they take an early snapshot instead: one that is
+     * meant to shorten the next restart, although the log is still small.
+     */
     earlySnapshots: boolean,
     far: listOf(farServer, "servers"),
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
@@ -339,7 +344,7 @@ function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNul
     checkCore(each, `${field}.core`);
   }
 
-  // Group 0 keeps the shard map. It may own data shards too only if `map` is "member".
+  // Group 0 keeps the shard map. `map: "member"` makes it an ordinary member of the store too, which may own shards.
   const checkOwner = integer(map === "member" ? 0 : 1, groups.length);
   if (first.length === 0) throw mustBe("shards.first", "a list of at least one group", first);
   for (const [i, one] of first.entries()) checkOwner(one, `shards.first[${i}]`);
