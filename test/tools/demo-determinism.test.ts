@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { runDemo } from "../../tools/demo/run.js";
-import { PASSING_FAULTS } from "../../tools/sweep/index.js";
+import { TRANSIENT_FAULTS } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
 import { byDepth } from "../harness/runner/depth.js";
 
@@ -15,7 +15,7 @@ async function play(seed: number, seconds: number, outside = new FakeOutside(fal
     servers: 5,
     clients: 5,
     seconds,
-    faults: PASSING_FAULTS,
+    faults: TRANSIENT_FAULTS,
     fast: true,
     keys: [],
   };

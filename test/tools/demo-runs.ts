@@ -1,7 +1,7 @@
 import { parseOptions, type DemoOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
 import { parseScript } from "../../tools/inspector/index.js";
-import { PASSING_FAULTS } from "../../tools/sweep/index.js";
+import { TRANSIENT_FAULTS } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
 
 export const ESC = "\x1b";
@@ -11,7 +11,7 @@ const fast: DemoOptions = {
   servers: 5,
   clients: 5,
   seconds: 30,
-  faults: PASSING_FAULTS,
+  faults: TRANSIENT_FAULTS,
   fast: true,
   keys: [],
 };

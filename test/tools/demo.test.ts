@@ -13,7 +13,7 @@ import {
   generateShow,
   INVARIANTS,
   type Outcome,
-  PASSING_FAULTS,
+  TRANSIENT_FAULTS,
   type ServerView,
 } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
@@ -158,9 +158,9 @@ describe("demo: options", () => {
       { key: "c", atMs: 12_340 },
       { key: "h", atMs: 14_000 },
     ]);
-    expect(parse("--faults", "all").faults).toEqual(PASSING_FAULTS);
+    expect(parse("--faults", "all").faults).toEqual(TRANSIENT_FAULTS);
     // A replay command names the kinds as the demo spells them.
-    for (const kind of PASSING_FAULTS) expect(parse("--faults", kind).faults).toEqual([kind]);
+    for (const kind of TRANSIENT_FAULTS) expect(parse("--faults", kind).faults).toEqual([kind]);
     expect(parse("--faults", DEFAULT_FAULTS.join()).faults).toEqual(DEFAULT_FAULTS);
   });
 
@@ -247,7 +247,7 @@ describe("demo: a run", () => {
     expect(printed).toMatch(/^linearizable +yes: \d{3,} operations on 5 keys$/m);
   });
 
-  test.each(PASSING_FAULTS.map((kind) => [kind]))(
+  test.each(TRANSIENT_FAULTS.map((kind) => [kind]))(
     "--faults %s injects nothing else, and the summary names it in the words of its events",
     { tags: "slow" },
     async (kind) => {

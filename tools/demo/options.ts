@@ -6,7 +6,7 @@ import { Command, CommanderError, InvalidArgumentError, Option } from "commander
 
 import { integer, KvraftError, setting } from "../../runtime/index.js";
 import { readScript, type ScriptPlan } from "../inspector/index.js";
-import { PASSING_FAULTS, type FaultKind } from "../sweep/index.js";
+import { TRANSIENT_FAULTS, type FaultKind } from "../sweep/index.js";
 import { KEY_ACTIONS, isKeyAction, STEP_MS, type KeyPress } from "./key-controls.js";
 
 export interface DemoOptions {
@@ -44,8 +44,8 @@ export class UsageExit extends Error {
 export const DEFAULTS = { servers: 5, clients: 5, seconds: 30 } as const;
 
 /**
- * The network faults, crashes and pauses. They are in the order of `PASSING_FAULTS`, the faults from which every server
- * recovers.
+ * The network faults, crashes and pauses. They are in the order of `TRANSIENT_FAULTS`, the faults from which every
+ * server recovers.
  */
 export const DEFAULT_FAULTS: readonly FaultKind[] = [
   ...(["loss", "delay", "late", "duplicate", "partition", "cut", "isolateLeader", "flap"] as const),
@@ -80,7 +80,7 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
     .option("--clients <number>", "number of clients in the background", integerIn(1, 50), DEFAULTS.clients)
     .option("--seconds <seconds>", "duration of fault injection, such as 30 or 2m", parseSeconds, DEFAULTS.seconds)
     .addOption(
-      new Option("--faults <list>", `"all", "none", or some of ${PASSING_FAULTS.join(",")}`)
+      new Option("--faults <list>", `"all", "none", or some of ${TRANSIENT_FAULTS.join(",")}`)
         .argParser(parseFaults)
         .default(DEFAULT_FAULTS, "network faults, crashes and pauses"),
     )
@@ -162,13 +162,13 @@ function parseKeys(text: string): readonly KeyPress[] {
 
 function parseFaults(typed: string): readonly FaultKind[] {
   const text = typed.trim().toLowerCase();
-  if (text === "all") return PASSING_FAULTS;
+  if (text === "all") return TRANSIENT_FAULTS;
   if (text === "none") return [];
   const names = itemsOf(text).map((name) => ALIASES.get(name) ?? name);
-  const unknown = names.filter((name) => !PASSING_FAULTS.some((kind) => kind.toLowerCase() === name));
+  const unknown = names.filter((name) => !TRANSIENT_FAULTS.some((kind) => kind.toLowerCase() === name));
   if (unknown.length > 0) {
     const named = unknown.map((name) => `"${name}"`).join(", ");
-    throw new InvalidArgumentError(`Unknown: ${named}. Known are ${PASSING_FAULTS.join(", ")}, all and none.`);
+    throw new InvalidArgumentError(`Unknown: ${named}. Known are ${TRANSIENT_FAULTS.join(", ")}, all and none.`);
   }
-  return PASSING_FAULTS.filter((kind) => names.includes(kind.toLowerCase()));
+  return TRANSIENT_FAULTS.filter((kind) => names.includes(kind.toLowerCase()));
 }

@@ -4,7 +4,7 @@
 import { InvalidArgumentError, shellWord } from "../../runtime/index.js";
 import { narrateCalls, planOfScript, recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
-import { PASSING_FAULTS, runPlan, type Plan } from "../sweep/index.js";
+import { TRANSIENT_FAULTS, runPlan, type Plan } from "../sweep/index.js";
 import { lastScreen, NEXT } from "./ending.js";
 import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";
@@ -85,7 +85,7 @@ function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): stri
   // PowerShell would pick npm.ps1, and swallow the "--".
   const npm = process.platform === "win32" ? "npm.cmd" : "npm";
   if (script) return `${npm} start -- --script ${shellWord(script.file)} --servers ${servers} --seed ${seed}`;
-  const kinds = faults.length === PASSING_FAULTS.length ? "all" : faults.join() || "none";
+  const kinds = faults.length === TRANSIENT_FAULTS.length ? "all" : faults.join() || "none";
   const numbers = (["servers", "clients", "seconds"] as const).filter((name) => options[name] !== DEFAULTS[name]);
   return [
     `${npm} start -- --seed ${seed}`,

@@ -65,7 +65,7 @@ async function play(sim: SimulatedCluster, load: Load, sharding: Sharding): Prom
   nemesis.stop();
   load.hurry();
   hub.emit("phase", { phase: "liveness" });
-  sim.settle(sim.core);
+  sim.heal(sim.core);
   const { livenessMs } = plan.limits;
   clock.setTimeout(
     () => sim.fail("liveness", `${livenessMs} ms after healing, a call or a move still waits`),

@@ -54,7 +54,7 @@ export const INVARIANTS = {
   /** Violated when a watch repeats a revision, skips one, or delivers only a part of one. */
   watchWhole: "a watch tells each change once, in order",
   /** Violated when a watch finds its revision compacted, although the store's history had capacity for it. */
-  watchOldest: "no revision is forgotten without need",
+  needlessCompaction: "no revision is forgotten without need",
   /** Violated when a fencing token is reused, or belongs to no waiter. */
   lockTokens: "no token comes twice",
   /** Violated when a waiter jumps the queue. */
@@ -233,7 +233,7 @@ export const INVARIANTS = {
   /** Violated when the scenario `calm` needs more than 11 messages per operation and server, excluding heartbeats. */
   messages: "few messages for each operation",
   /** Violated when a follower is sent 3 bytes for each byte written in the scenario `busy`, excluding snapshots. */
-  sentTwice: "few bytes are sent for each byte written",
+  sendAmplification: "few bytes are sent for each byte written",
   /** Violated when the throughput in the scenario `busy` is below half the bandwidth of its links or disks. */
   throughput: "overload leaves half of the throughput",
   /** Violated when a follower is over 2 s behind at the end of the scenario `lagging`. */

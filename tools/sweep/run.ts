@@ -29,7 +29,7 @@ import { Nemesis } from "./cluster/nemesis.js";
 import { startProxies } from "./cluster/proxies.js";
 import type { ClusterObserver } from "./observer.js";
 import type { Plan } from "./plan/plan.js";
-import { hasCoordination } from "./plan/scale.js";
+import { hasFurtherClients } from "./plan/scale.js";
 import { leftOver } from "./cluster/left-over.js";
 import { hashBytes } from "./hash.js";
 import { violationOf, type Outcome, type Violation } from "./outcome.js";
@@ -38,6 +38,9 @@ import type { Invariant } from "./invariant-list.js";
 import { ShardedRun } from "./shards/run.js";
 import { Upgrades } from "./cluster/upgrades.js";
 import { SimulatedCluster } from "./cluster/simulated-cluster.js";
+
+/** Applies a user's action right after the next event. Adding all results to the plan reproduces the run. */
+type Steer = (action: ClusterAction) => Intervention;
 
 export interface RunOptions {
   /** Observers of the run. They do not affect it. */
@@ -49,10 +52,9 @@ export interface RunOptions {
   /** Pauses the run periodically, so that a user can follow it. */
   readonly pace?: Pace;
   /**
-   * Called once with the function that applies a user's action right after the next event. `act` returns an
-   * intervention, and adding all of them to the plan reproduces the run.
+   * Called once as the run begins, to hand the caller the function with which a user steers it.
    */
-  readonly onSteering?: (act: (action: ClusterAction) => Intervention) => void;
+  readonly onSteering?: (steer: Steer) => void;
   /** Ends the run at the next pause of its `pace`, without the final checks. */
   readonly signal?: AbortSignal;
   /** Gets the history of all clients when the run is over, however it ended. */
@@ -66,7 +68,10 @@ const STOPPED = new Error("the run was ended by its signal");
 const POLL_MS = 20;
 /** Messages from the chaos phase can arrive this late, and trigger further work. */
 const LEFT_OVER_MS = 5000;
-/** Each wait of a slow plan has its own bound, so only a defect of the sweep reaches this one. */
+/**
+ * The extra time for a slow plan, in which disks and links stay slow after the chaos phase. Each of its waits has its
+ * own bound, so only a defect of the sweep reaches this one.
+ */
 const SLOW_LIMIT_MS = 7_200_000;
 
 /** Generates the plan of `seed` and runs it on Raft. */
@@ -160,9 +165,7 @@ class Run {
     const engine = engineOf(this.#plan);
     const { servers, members } = this.#plan;
     const fail = (rule: Invariant, message: string): void => {
-      // The oracle relies on each disk's full history. If a node was replaced, only the clients' view is checked.
-      const isReplaced = this.#plan.nodes === true && this.#sim?.cluster.machines.some((one) => one.hasLostFiles);
-      if (!isReplaced) this.#sim?.fail(rule, message);
+      if (this.#isOracleReliable()) this.#sim?.fail(rule, message);
     };
     const oracle = engine.makeOracle(servers, fail, members?.first ?? servers);
     const watching = [...(oracles ? [oracle] : []), ...this.#budget.observers, this.#coverage, ...observers];
@@ -172,12 +175,21 @@ class Run {
     this.#upgrades = new Upgrades(sim);
     const load = new Load(sim);
     this.#load = load;
-    if (hasCoordination(this.#plan)) this.#coordination = new Coordination(sim, load.hurried);
+    if (hasFurtherClients(this.#plan)) this.#coordination = new Coordination(sim, load.hurried);
     this.#options.onSteering?.((action) => sim.interventions.add(action));
 
     await Promise.race([sim.broken, this.#phases(sim, load)]);
     if (sim.violation === null) this.#checkFinalState(sim, load);
     sim.hub.emit("phase", { phase: "over" });
+  }
+
+  /**
+   * The oracle relies on each disk's full history, which breaks off when a whole node loses files and then recovers
+   * from the others. From the loss on, only the clients' view is checked.
+   */
+  #isOracleReliable(): boolean {
+    if (this.#plan.nodes !== true || this.#sim === null) return true;
+    return !this.#sim.cluster.machines.some((machine) => machine.hasLostFiles);
   }
 
   #program(): Program | null {
@@ -207,11 +219,11 @@ class Run {
     // The remaining operations only prove liveness, so the pauses between them are skipped.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
+    // A node needs all the others to be admitted to the cluster. After `heal`, those outside the `core` stay faulty.
     await sim.admitAllNodes();
-    // This heals the majority `core`. The other servers stay faulty.
-    sim.settle(sim.core);
+    sim.heal(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
-    const endBound = sim.boundLiveness((late) => this.#tooLate(sim, load, late), {
+    const cancelLivenessTimer = sim.boundLiveness((when) => this.#reportStall(sim, load, when), {
       oldestCallAtMs: () => load.oldestCallAtMs,
     });
     await working;
@@ -221,11 +233,13 @@ class Run {
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
     await this.#coordination?.finish();
-    if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, [sim], this.#coordination);
+    // An unsharded store is its own only group.
+    const groups = [sim];
+    if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, groups, this.#coordination);
 
     hub.emit("phase", { phase: "settling" });
     while (!this.#hasConverged(sim)) await clock.sleep(POLL_MS);
-    endBound();
+    cancelLivenessTimer();
     await this.#checkLeftOver(sim);
     if (plan.clocks !== undefined) await checkNodeClocks(sim, plan.clocks);
   }
@@ -260,15 +274,19 @@ class Run {
       while (clock.now() < streamsEndAtMs && hasWatches()) await clock.sleep(POLL_MS);
     }
 
-    // Requests that a client has resent may still be queued on a slow link, and each of them will add to the log.
-    const copiesMs = plan.hidesLeader === true ? forwardingMs(plan) : 0;
+    // If the leader is hidden from the clients, the other nodes forward their requests. Resent ones may still be queued
+    // on that second link, and each of them will add to the log.
+    const queuedRequestsMs = plan.hidesLeader === true ? forwardingMs(plan) : 0;
     let deadlineMs = 0;
     let lastSnapshotSum = -1;
     for (;;) {
       // The deadline starts anew with each snapshot of any server, because the previous snapshot has yet to be removed.
       const snapshotSum = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
-      if (snapshotSum > lastSnapshotSum) deadlineMs = clock.now() + LEFT_OVER_MS + cleanUpMs(plan) + copiesMs;
+      if (snapshotSum > lastSnapshotSum) deadlineMs = clock.now() + LEFT_OVER_MS + cleanUpMs(plan) + queuedRequestsMs;
       lastSnapshotSum = snapshotSum;
+
+      // A late request may open the first stream only now, after the wait above. The deadline then allows for its
+      // timeout.
       if (hasWatches()) {
         streamsEndAtMs ??= clock.now() + STREAM_TIMEOUT_MS;
         deadlineMs = Math.max(deadlineMs, streamsEndAtMs + LEFT_OVER_MS);
@@ -282,17 +300,18 @@ class Run {
     }
   }
 
-  /** Reports what the run still waits for when its time after healing is up. `late` begins the message. */
-  #tooLate(sim: SimulatedCluster, load: Load, late: string): void {
-    const [waiting] = load.open.values();
+  /** Reports what the run still waits for when its time is up. `late` is a phrase such as "9000 ms after healing". */
+  #reportStall(sim: SimulatedCluster, load: Load, late: string): void {
+    const [waiting] = load.inFlight.values();
     if (waiting !== undefined) {
       const { kind, key } = waiting.operation;
-      const more = load.open.size > 1 ? `, and ${load.open.size - 1} more` : "";
+      const more = load.inFlight.size > 1 ? `, and ${load.inFlight.size - 1} more` : "";
       return sim.fail("liveness", `${late}, client ${waiting.client} waits for ${kind} ${key}${more}`);
     }
 
     const missing = this.#coordination?.missing ?? null;
     if (missing !== null) return sim.fail("liveness", `${late}, ${missing}`);
+    // Only a slow plan has a steady load, which reports no missing work of its own.
     if (sim.plan.slow !== undefined && this.#hasConverged(sim)) {
       return sim.fail("liveness", `${late}, a worker or the steady load has not finished`);
     }

@@ -5,7 +5,7 @@ import { Budget } from "../../../tools/sweep/coverage/budget.js";
 import { Coverage } from "../../../tools/sweep/coverage/coverage.js";
 import { generatePlan, runPlan, INVARIANTS, type Plan, type Invariant } from "../../../tools/sweep/index.js";
 import { leftOver } from "../../../tools/sweep/cluster/left-over.js";
-import { brokenByExpiry, limitProblem } from "../../../tools/sweep/workload/load.js";
+import { violationByExpiry, timeoutProblem } from "../../../tools/sweep/workload/load.js";
 import type { KvMachine } from "../../../tools/sweep/cluster/machine.js";
 import type { Limits } from "../../../tools/sweep/plan/plan.js";
 import type { Operation } from "../../../tools/sweep/plan/load.js";
@@ -81,7 +81,7 @@ describe("cost invariants", () => {
     ["elections", (story) => story.write(0, 10).elect()],
     ["slowest", (story) => story.write(0, 10).write(10, 111)],
     ["messages", (story) => story.write(0, 10).send(200, 0)],
-    ["sentTwice", (story) => story.write(0, 10, 100).send(1, 300)],
+    ["sendAmplification", (story) => story.write(0, 10, 100).send(1, 300)],
   ])("%s", (rule, tell) => {
     expect(tell(new BudgetStory(none)).judge()).toEqual([rule]);
   });
@@ -121,14 +121,14 @@ describe("invariants on client results", () => {
   });
 
   test("errorFate: a deadline ends a call in time, and a read never has an unknown outcome", () => {
-    expect(limitProblem(put("", { timeoutMs: 50 }), 50, true)).toBeNull();
-    expect(limitProblem(put("", { timeoutMs: 50 }), 30, true)).toContain("ended after 30 ms");
-    expect(limitProblem(put("", { timeoutMs: 50, kind: "get" }), 50, true)).toContain("may have happened");
+    expect(timeoutProblem(put("", { timeoutMs: 50 }), 50, true)).toBeNull();
+    expect(timeoutProblem(put("", { timeoutMs: 50 }), 30, true)).toContain("ended after 30 ms");
+    expect(timeoutProblem(put("", { timeoutMs: 50, kind: "get" }), 50, true)).toContain("may have happened");
   });
 
   test("sessionRoom: a session expires only if more were opened than maxSessions", () => {
-    expect(brokenByExpiry(new SessionExpiredError(), true)).toBeNull();
-    expect(brokenByExpiry(new SessionExpiredError(), false)).toBe("sessionRoom");
+    expect(violationByExpiry(new SessionExpiredError(), true)).toBeNull();
+    expect(violationByExpiry(new SessionExpiredError(), false)).toBe("sessionRoom");
   });
 });
 

@@ -20,7 +20,7 @@ import type { MemberChange, MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
-import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
+import { finalCore, POLL_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
 
 /** The result of an attempt at a change. It is "skipped" if it does not apply, and "unsafe" if it must wait. */
 type Attempt = "made" | "skipped" | "unsafe";
@@ -50,8 +50,9 @@ export class BareOperator implements Operator, ClusterObserver {
     this.#sim = sim;
     this.#plan = plan;
     this.#incarnations = sim.plan.servers;
-    const first = sim.cluster.machines.slice(0, plan.first);
-    this.#target = { generation: 0, members: first.map((machine) => memberOf(machine, true)) };
+    const { first: founderCount } = plan;
+    const founders = sim.cluster.machines.slice(0, founderCount);
+    this.#target = { generation: 0, members: founders.map((machine) => toDesiredMember(machine, true)) };
     sim.hub.add(this);
     sim.interventions.onChange = (change) => this.#request(change);
   }
@@ -68,8 +69,10 @@ export class BareOperator implements Operator, ClusterObserver {
 
   writing({ write }: ClusterEventOf<"writing">): void {
     for (const [i, row] of write.rows.entries()) {
-      // The entry's type is counted from the end of the row, because a Paxos vote has its ballot in front.
-      if (row === undefined || fieldsOf(row).at(-2) !== EntryType.members) continue;
+      if (row === undefined) continue;
+      // Raft stores an entry as [term, type, data], and Paxos puts a ballot in front.
+      const type = fieldsOf(row).at(-2);
+      if (type !== EntryType.members) continue;
       this.#lastChangeIndex = Math.max(this.#lastChangeIndex, write.firstIndex + i);
     }
   }
@@ -85,7 +88,7 @@ export class BareOperator implements Operator, ClusterObserver {
   #request(change: MemberChange): void {
     if (this.#isOver) return;
     const result = this.#attempt(change);
-    if (result === "unsafe") this.#sim.clock.setTimeout(() => this.#request(change), LOOK_MS);
+    if (result === "unsafe") this.#sim.clock.setTimeout(() => this.#request(change), POLL_MS);
   }
 
   #attempt(change: MemberChange): Attempt {
@@ -102,7 +105,7 @@ export class BareOperator implements Operator, ClusterObserver {
   }
 
   #change(machine: KvMachine, change: MemberChange): Attempt {
-    const old = this.#memberOf(machine.number);
+    const old = this.#findInTarget(machine.number);
     const others = this.#target.members.filter((member) => member !== old);
     if (change.type === "add") {
       const isPromotion = old?.isVoter === false && change.isVoter;
@@ -118,17 +121,18 @@ export class BareOperator implements Operator, ClusterObserver {
         this.#setTarget(others);
         return "made";
       case "replace":
-        if (this.#memberOf(change.by) !== undefined) return "skipped";
+        if (this.#findInTarget(change.by) !== undefined) return "skipped";
+        // The plan may want the old server dead. If the cluster cannot afford that, it is replaced while it runs.
         if (change.isDead && this.#canLose(old)) {
           if (!this.#isAtRest(machine)) return "unsafe";
-          this.#destroy(machine);
+          this.#destroy(machine, old);
         }
         this.#setTarget([...others, this.#enlist(this.#sim.cluster.machine(change.by), old.isVoter)]);
         return "made";
       case "wipe":
         if (!this.#canLose(old)) return "skipped";
         if (!this.#isAtRest(machine)) return "unsafe";
-        this.#destroy(machine);
+        this.#destroy(machine, old);
         this.#replaceDisk(machine, change.forMs);
         return "made";
     }
@@ -136,13 +140,12 @@ export class BareOperator implements Operator, ClusterObserver {
 
   /** Returns whether a fault may remove files of this machine now. If so, the machine gets a new disk after `forMs`. */
   permitLoss(machine: KvMachine, forMs: number): boolean {
-    const member = this.#memberOf(machine.number);
+    const member = this.#findInTarget(machine.number);
     if (member === undefined) return false;
     this.#forgetReplacedDisk();
     if (this.#destroyed !== null || !this.#canLose(member) || !this.#isAtRest(machine)) return false;
 
-    this.#destroyed = member;
-    this.#incarnations++;
+    this.#recordLoss(member);
     this.#replaceDisk(machine, forMs);
     return true;
   }
@@ -159,14 +162,14 @@ export class BareOperator implements Operator, ClusterObserver {
     this.#targets.push({ atMs: this.#sim.clock.now(), list: this.#target });
   }
 
-  #memberOf(server: number): DesiredMember | undefined {
+  #findInTarget(server: number): DesiredMember | undefined {
     return this.#target.members.find(({ id }) => id === server);
   }
 
   /** Returns the member for a machine, after giving a dead one a new disk. */
   #enlist(machine: KvMachine, isVoter: boolean): DesiredMember {
     if (machine.isRetired) machine.wipe();
-    return memberOf(machine, isVoter);
+    return toDesiredMember(machine, isVoter);
   }
 
   // ---- lost disks ---------------------------------------------------------------------------------------------------
@@ -176,10 +179,14 @@ export class BareOperator implements Operator, ClusterObserver {
     return this.#incarnations < MOST_INCARNATIONS && (!member.isVoter || voters.length > 2);
   }
 
-  /** Shuts a member's machine down for good. */
-  #destroy(machine: KvMachine): void {
-    this.#destroyed = this.#memberOf(machine.number) ?? null;
+  #recordLoss(member: DesiredMember): void {
+    this.#destroyed = member;
     this.#incarnations++;
+  }
+
+  /** Shuts a member's machine down for good. */
+  #destroy(machine: KvMachine, member: DesiredMember): void {
+    this.#recordLoss(member);
     machine.crash(true, "lost disk");
     machine.isRetired = true;
   }
@@ -188,7 +195,7 @@ export class BareOperator implements Operator, ClusterObserver {
     this.#sim.clock.setTimeout(() => {
       machine.wipe();
       const renewed = (old: DesiredMember): DesiredMember =>
-        old.id === machine.number ? memberOf(machine, old.isVoter) : old;
+        old.id === machine.number ? toDesiredMember(machine, old.isVoter) : old;
       this.#setTarget(this.#target.members.map(renewed));
     }, afterMs);
   }
@@ -208,7 +215,8 @@ export class BareOperator implements Operator, ClusterObserver {
    * counting `victim`, has committed it.
    */
   #isAtRest(victim: KvMachine): boolean {
-    // The cluster version rises only while all members answer, and the members change only after that.
+    // A disk that is lost during a rolling upgrade could never be replaced: the upgrade waits for all members, and a
+    // change of the members waits for the upgrade.
     const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.versions.cluster === CLUSTER_VERSION;
     const voters = this.#target.members.filter(({ isVoter }) => isVoter);
     const informed = voters.filter(({ id }) => id !== victim.number && this.#hasTarget(id) && isUpgraded(id));
@@ -240,14 +248,16 @@ export class BareOperator implements Operator, ClusterObserver {
   async finish(): Promise<CorePlan> {
     const { clock, cluster, plan } = this.#sim;
     this.#isOver = true;
-    this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
+    // The target may need any machine, so none stays faulty yet.
+    const allServers = cluster.machines.map(({ number }) => number);
+    this.#sim.heal({ servers: allServers, others: [] });
 
     const endBound = this.#sim.boundLiveness((late) => this.#tooLate(late));
     for (;;) {
       this.#stopRemoved();
       this.#forgetReplacedDisk();
       if (this.#hasReachedTarget()) break;
-      await clock.sleep(LOOK_MS);
+      await clock.sleep(POLL_MS);
     }
     endBound();
     return finalCore(this.#target.members, plan.core);
@@ -296,16 +306,17 @@ export class BareOperator implements Operator, ClusterObserver {
   }
 }
 
-function memberOf({ number, incarnation, isJoining }: KvMachine, isVoter: boolean): DesiredMember {
+function toDesiredMember({ number, incarnation, isJoining }: KvMachine, isVoter: boolean): DesiredMember {
+  // `hasJoined` means that the server is no founder of the cluster, whether or not it has been added yet.
   return { id: number, incarnation, address: serverName(number), isVoter, hasJoined: isJoining };
 }
 
-/**
- * Whether both are the same server on the same disk. In a cluster's first list the incarnation is "", which matches
- * only a server that has not joined later.
- */
+/** Whether both are the same server on the same disk. */
 function isSameDisk(own: Member, wanted: DesiredMember): boolean {
-  return own.id === wanted.id && (own.incarnation === "" ? !wanted.hasJoined : own.incarnation === wanted.incarnation);
+  if (own.id !== wanted.id) return false;
+  // A cluster's first list does not know its founders' incarnations, so it matches any founder.
+  if (own.incarnation === "") return !wanted.hasJoined;
+  return own.incarnation === wanted.incarnation;
 }
 
 function isSame(list: MemberList, target: DesiredMembers): boolean {

@@ -111,7 +111,7 @@ export class Nemesis {
     const { cluster, operator, program } = this.#sim;
     const machine = cluster.machine(server);
     // Whole nodes can recover while a majority has all its files, regardless of which other nodes are being replaced.
-    const others = cluster.machines.filter((other) => other !== machine && other.isWhole);
+    const others = cluster.machines.filter((other) => other !== machine && other.isIntactMember);
     if (program !== null && others.length <= cluster.machines.length / 2) return NO_FAULT;
     // The server has time to notice its loss before it gets a new disk.
     if (operator?.permitLoss(machine, forMs + NOTICE_LOSS_MS) === false) return NO_FAULT;

@@ -6,7 +6,7 @@ import { forkRandom } from "../../../runtime/index.js";
 import { CLIENT_WAITS_MS, type MemberChange, type MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
-import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
+import { finalCore, POLL_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
 import type { MemberCommands, MembersReport, Program } from "./program.js";
 
 /** The pause before a call is repeated. */
@@ -201,7 +201,7 @@ export class NodeOperator implements Operator {
       if (unfinished === null) return members;
       this.#state = unfinished;
       this.#restartReadded(members);
-      await this.#sim.clock.sleep(LOOK_MS);
+      await this.#sim.clock.sleep(POLL_MS);
     }
     return [];
   }
@@ -213,7 +213,7 @@ export class NodeOperator implements Operator {
   async finish(): Promise<CorePlan> {
     const { cluster, plan } = this.#sim;
     this.#isOver = true;
-    this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
+    this.#sim.heal({ servers: cluster.machines.map(({ number }) => number), others: [] });
     const onLate = (late: string): void => this.#sim.fail("membersReached", `${late}, ${this.#state}`);
     const endBound = this.#sim.boundLiveness(onLate, { extraMs: CLIENT_WAITS_MS });
     await this.#queue;

@@ -12,7 +12,7 @@ import type { Interventions } from "./interventions.js";
 import type { KvMachine } from "./machine.js";
 
 /** The polling interval of a change that must wait, and of the wait for the last target. */
-export const LOOK_MS = 20;
+export const POLL_MS = 20;
 /** The invariant checkers keep votes in bit masks, with a bit for each incarnation (a server on one disk). */
 export const MOST_INCARNATIONS = 31;
 
@@ -26,7 +26,7 @@ export interface OperatedCluster {
   readonly interventions: Interventions;
   leader(): KvMachine | null;
   boundLiveness(onLate: (late: string) => void, options?: { extraMs?: number }): () => void;
-  settle(core: CorePlan): void;
+  heal(core: CorePlan): void;
   fail(rule: Invariant, message: string): void;
   failBy(where: string, error: unknown): void;
 }

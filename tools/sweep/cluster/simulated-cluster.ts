@@ -1,8 +1,8 @@
 // Builds the machines and the network of a plan, and records the first violated invariant. The checkers listen on its
-// `hub`, the run's event bus.
+// `hub`, the run's event bus. The machines run either bare key/value servers, or whole nodes, as `kvraft serve` does.
 //
-// run.ts drives it. Faults strike during the chaos phase. Then `settle` heals a majority, the `core`, which must make
-// progress within the liveness bound.
+// run.ts drives it. Faults strike during the chaos phase. Then `heal` repairs a majority, which must make progress
+// within a time limit, the liveness bound. Plans call that majority the `core`, which is unrelated to a consensus core.
 
 import type { Clock, Runtime } from "../../../runtime/index.js";
 import { ReadResultAt, type KVServer, type KVServerOptions } from "../../../kvraft/internal.js";
@@ -39,6 +39,12 @@ export interface Sharding {
   explains(error: unknown): boolean;
 }
 
+interface LivenessOptions {
+  /** Returns when the oldest call in flight began. */
+  readonly oldestCallAtMs?: () => number;
+  readonly extraMs?: number;
+}
+
 /** The simulated cluster of one run: its servers, its network, and the first violation. */
 export class SimulatedCluster implements ClusterState {
   readonly plan: Plan;
@@ -62,7 +68,7 @@ export class SimulatedCluster implements ClusterState {
    */
   readonly histories: Histories | null = null;
   /**
-   * The majority that `settle` heals, and the fault that each other server keeps. If the members change, this is known
+   * The majority that is healed, and the fault that each other server keeps. If the members change, this is known
    * only after the chaos phase.
    */
   core: CorePlan;
@@ -93,6 +99,7 @@ export class SimulatedCluster implements ClusterState {
 
     this.hub = new Hub(runtime.clock);
     for (const observer of observers) this.hub.add(observer);
+    // The run makes progress when a client's call returns, a new phase begins, or the members change.
     this.hub.add({ returned: this.onProgress, phase: this.onProgress, membersChanged: this.onProgress });
     if (program !== null) this.hub.add(this.fullDisks);
     if (mayOmitHistory(plan)) {
@@ -148,8 +155,8 @@ export class SimulatedCluster implements ClusterState {
   }
 
   /**
-   * Notes that a piece of the planned work is done. In a slow plan that extends the liveness bound, so a run must call
-   * it only finitely often.
+   * Notes that a piece of the planned work is done. That may restart the liveness bound, so do not call it for
+   * periodic work: a stuck run would then never time out.
    */
   readonly onProgress = (): void => void (this.#progressAtMs = this.clock.now());
 
@@ -160,16 +167,13 @@ export class SimulatedCluster implements ClusterState {
    * In a slow plan (one with lasting slow disks or links) the time counts from the latest progress, or from
    * `oldestCallAtMs` if that is earlier.
    */
-  boundLiveness(
-    onLate: (late: string) => void,
-    { oldestCallAtMs = (): number => Infinity, extraMs = 0 } = {},
-  ): () => void {
+  boundLiveness(onLate: (late: string) => void, { oldestCallAtMs, extraMs = 0 }: LivenessOptions = {}): () => void {
     const { clock, plan } = this;
     const livenessMs = plan.limits.livenessMs + extraMs;
     let startMs = clock.now();
     const check = (): void => {
       if (plan.slow === undefined) return onLate(`${livenessMs} ms after healing`);
-      const newStartMs = Math.min(this.#progressAtMs, oldestCallAtMs());
+      const newStartMs = Math.min(this.#progressAtMs, oldestCallAtMs?.() ?? Infinity);
       if (newStartMs <= startMs) return onLate(`after ${livenessMs} ms without progress`);
       // The old deadline is now. It moves by as much as the start has moved.
       timer = clock.setTimeout(check, newStartMs - startMs);
@@ -227,9 +231,9 @@ export class SimulatedCluster implements ClusterState {
   }
 
   /**
-   * Heals the network, and waits until the cluster has admitted every whole node. A node's first admission needs all
-   * the others, so it must happen before any of them fails permanently. Bare servers need no admission, and if the
-   * members change, the operator has already waited for them.
+   * Heals the network, and waits until the cluster has admitted every whole node, which may not vote before that. A
+   * node's first admission needs all the others, so it must happen before any of them fails permanently. Bare servers
+   * need no admission, and if the members change, the operator has already waited for them.
    */
   async admitAllNodes(): Promise<void> {
     const { cluster, program } = this;
@@ -244,10 +248,11 @@ export class SimulatedCluster implements ClusterState {
   }
 
   /** Ends the chaos phase: heals a majority permanently, and leaves each other server in its planned final state. */
-  settle({ servers, others }: CorePlan): void {
-    const { network, slow = { syncMs: [], delayMs: 0 } } = this.plan;
+  heal({ servers, others }: CorePlan): void {
+    // A slow plan adds lasting delays to messages and disk syncs.
+    const { network, slow: extra = { syncMs: [], delayMs: 0 } } = this.plan;
     const [minMs, maxMs] = network.delayMs;
-    const delayMs = [minMs + slow.delayMs, maxMs + slow.delayMs] as const;
+    const delayMs = [minMs + extra.delayMs, maxMs + extra.delayMs] as const;
     const calm: LinkConditions = { ...network, delayMs, loss: 0, late: 0, slow: 0, duplicate: 0 };
     const { cluster } = this;
     this.interventions.stop();
@@ -256,7 +261,7 @@ export class SimulatedCluster implements ClusterState {
 
     for (const server of servers) {
       cluster.machine(server).timing.isCalm = true;
-      cluster.machine(server).timing.extraSyncMs = slow.syncMs[server] ?? 0;
+      cluster.machine(server).timing.extraSyncMs = extra.syncMs[server] ?? 0;
       cluster.machine(server).start();
     }
 
@@ -268,11 +273,9 @@ export class SimulatedCluster implements ClusterState {
         continue;
       }
       machine.start();
-      // A deaf server can still send, and a mute one can still receive.
-      const isCut = ([from]: readonly [number, number]): boolean => {
-        const isOutgoing = from === server;
-        return isOutgoing ? fate !== "deaf" : fate !== "mute";
-      };
+      const losesOutgoing = fate === "cut" || fate === "mute";
+      const losesIncoming = fate === "cut" || fate === "deaf";
+      const isCut = ([from]: readonly [number, number]): boolean => (from === server ? losesOutgoing : losesIncoming);
       cluster.cut(cluster.linksOf(server).filter(isCut));
     }
   }
@@ -301,6 +304,7 @@ export class SimulatedCluster implements ClusterState {
         sent: (message) => {
           this.#countEvents();
           for (const listener of sent) listener({ type: "sent", seq: message.id, atMs: message.sentAtMs, message });
+          // A user's intervention may change the fate of this message. The network carries out the returned diversion.
           const { diversions } = this.interventions;
           return diversions.size === 0 ? undefined : diversions.get(message.id);
         },

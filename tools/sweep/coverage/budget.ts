@@ -139,7 +139,8 @@ export class Budget implements ClusterObserver {
       this.#fail("slowest", `one took ${Math.round(this.#slowestMs)} ms`);
     }
     const heartbeats = (2 * (servers - 1) * nowMs) / (raft.heartbeatMs ?? Infinity);
-    // The messages with which calls look for the first leader are not counted either. Like heartbeats, they grow with time and not with the operations.
+    // The messages with which calls look for the first leader are not counted either. Like heartbeats, they grow with
+    // time and not with the operations.
     const searches = (2 * servers * this.#searchedMs) / SEARCH_MS;
     const messages = (this.#traffic.messages - heartbeats - searches) / Math.max(1, this.#answers);
     if (messages > (limits.messagesPerOperation ?? Infinity)) {
@@ -148,7 +149,7 @@ export class Budget implements ClusterObserver {
     for (const [server, bytes] of this.#traffic.received) {
       const times = bytes / this.#writtenBytes;
       if (limits.sentPerByte === undefined || times < limits.sentPerByte) continue;
-      this.#fail("sentTwice", `${server} was sent ${times.toFixed(1)} bytes for each of ${this.#writtenBytes}`);
+      this.#fail("sendAmplification", `${server} was sent ${times.toFixed(1)} bytes for each of ${this.#writtenBytes}`);
     }
     const speed = this.#writtenUnderLoad / Math.max(1, this.#healedAtMs - this.#firstAnswerMs);
     if (speed < (limits.leastBytesPerMs ?? 0)) {

@@ -3,7 +3,7 @@
 // the marks of Raft and Paxos.
 
 import { HeadAt } from "../../../consensus/index.js";
-import { BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
+import { BatchAt, BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { isSameMembers } from "../invariants/members.js";
@@ -205,8 +205,7 @@ export class Coverage implements ClusterObserver {
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");
 
     // A request that appears at a second index is a retry, which the session has suppressed.
-    const [, session, , firstSeq] = entry;
-    const key = session * WRITES_PER_SESSION + firstSeq;
+    const key = entry[BatchAt.session] * WRITES_PER_SESSION + entry[BatchAt.firstSeq];
     const first = this.#requests.get(key);
     if (first === undefined) {
       this.#requests.set(key, index);
@@ -261,15 +260,18 @@ export class Coverage implements ClusterObserver {
     return before;
   }
 
-  /** Records the mark for a server that has just begun to suspect that its leader has died. */
-  protected hintMarks(server: number, suspectsLeader: boolean): void {
+  /**
+   * Marks a server that begins to suspect that its leader has died, although a TCP proxy stands between them. That is
+   * the hard case, because the proxy still accepts connections.
+   */
+  protected markSuspicion(server: number, suspectsLeader: boolean): void {
     const seen = this.#at(server);
     if (this.#hasProxies && suspectsLeader && !seen.suspectsLeader) this.mark("hintBehindProxy");
     seen.suspectsLeader = suspectsLeader;
   }
 
   /** Records the marks for the outcomes of reads and of a leadership transfer. */
-  protected effectMarks(effects: readonly Effect[], input: Input, leaseReads: boolean): void {
+  protected markEffects(effects: readonly Effect[], input: Input, leaseReads: boolean): void {
     for (const { type, reads = [], ok = false } of effects) {
       if (type === "readLost") {
         this.mark("readLost");

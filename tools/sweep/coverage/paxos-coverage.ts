@@ -110,7 +110,7 @@ export class PaxosCoverage extends Coverage {
     const acceptor = this.#at(server);
     const { role, term } = this.seenOf(server);
     if (state.role !== role || state.term !== term) this.#roleMarks(acceptor, event);
-    this.hintMarks(server, state.earlyElection !== null);
+    this.markSuspicion(server, state.earlyElection !== null);
     if (input.type === "request") {
       this.#requestMarks(input.message, event);
     } else if (input.type === "reply") {
@@ -222,7 +222,7 @@ export class PaxosCoverage extends Coverage {
   }
 
   #logMarks({ durableTo }: Acceptor, { input, effects, state }: Stepped): void {
-    this.effectMarks(effects, input, state.config.leaseReads);
+    this.markEffects(effects, input, state.config.leaseReads);
     for (const effect of effects) {
       if (effect.type === "persist" && effect.snapshot !== null && input.type === "compact") {
         this.mark("snapshotTaken");

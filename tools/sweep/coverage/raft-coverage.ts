@@ -70,7 +70,7 @@ export class RaftCoverage extends Coverage {
     const log = this.#at(server);
     const { role, term } = this.seenOf(server);
     if (state.role !== role || state.term !== term) this.#roleMarks(log, event);
-    this.hintMarks(server, state.earlyElection !== null);
+    this.markSuspicion(server, state.earlyElection !== null);
     if (input.type === "request") {
       this.#requestMarks(server, input.message, effects, state);
     } else if (input.type === "reply") {
@@ -154,7 +154,7 @@ export class RaftCoverage extends Coverage {
   }
 
   #logMarks(log: Log, { input, effects, state }: ClusterEventOf<"stepped">): void {
-    this.effectMarks(effects, input, state.config.leaseReads);
+    this.markEffects(effects, input, state.config.leaseReads);
     for (const effect of effects) {
       if (effect.type === "persist") {
         // `isForeign` means that the snapshot came from another server.

@@ -213,7 +213,10 @@ export class Fleet {
   /** Waits until `problemOf` returns null. */
   async until(rule: Invariant, problemOf: () => string | null | Promise<string | null>): Promise<void> {
     let problem: string | null = "the first check has not ended";
-    const solved = poll(this.clock, { intervalMs: POLL_MS }, async () => (problem = await problemOf()) === null);
+    const solved = poll(this.clock, { intervalMs: POLL_MS }, async () => {
+      problem = await problemOf();
+      return problem === null;
+    });
     await this.within(rule, () => String(problem), solved);
   }
 
@@ -296,22 +299,26 @@ export class Fleet {
     this.#onLine?.(`${(this.clock.now() / 1000).toFixed(3).padStart(8)} ${text}`);
   }
 
-  /**
-   * Wraps a node's logger, to follow its errors about diverged replicas. Such an error is a violation unless the run
-   * has corrupted a replica on purpose, and a wrong checksum always is one. If the node finds that its own replica is
-   * wrong, it will withdraw what it has served and rebuild the replica, which is recorded here.
-   */
+  /** Wraps a node's logger, because the run learns of diverged replicas from the errors that the node logs. */
   #watchForDivergence(service: Service, logger = silentLogger): Logger {
     const error = (fields: object, text: string): void => {
       logger.error(fields, text);
-      const isFalseAlarm = WRONG_CHECKSUM.test(text) || (DIVERGED.test(text) && !service.site.store.mayDiverge);
-      if (isFalseAlarm) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
-
-      if (!text.startsWith("this replica differs")) return;
-      this.#divergenceFoundAtMs = this.clock.now();
-      service.site.onRebuild?.(service);
+      this.#checkNoFalseAlarm(service, text);
+      if (text.startsWith("this replica differs")) this.#onDiverged(service);
     };
     return { ...logger, error };
+  }
+
+  /** Replicas may diverge only if the run has corrupted one on purpose. A wrong checksum is always a violation. */
+  #checkNoFalseAlarm(service: Service, logged: string): void {
+    const isFalseAlarm = WRONG_CHECKSUM.test(logged) || (DIVERGED.test(logged) && !service.site.store.mayDiverge);
+    if (isFalseAlarm) this.fail("replicasAgree", `${nameOf(service)} has logged: ${logged}`);
+  }
+
+  /** Called when a node has found that its own replica differs, and is about to rebuild it. */
+  #onDiverged(service: Service): void {
+    this.#divergenceFoundAtMs = this.clock.now();
+    service.site.onRebuild?.(service);
   }
 
   #loggerOf(name: string): Logger | undefined {

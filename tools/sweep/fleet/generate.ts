@@ -113,7 +113,7 @@ function generateStepFaults(random: Random, hasEtcd: boolean): Fault[] {
     servers: FAULT_SERVERS,
     chaosMs: FAULT_WINDOW_MS + 2 * FIRST_FAULT_MS,
     leaseReads: false,
-    spare: [],
+    expendable: [],
   };
   const all = generateFaults(random, context).filter(({ kind }) => FLEET_FAULTS.includes(kind));
   const count = Math.min(all.length, random.int(1, 3));

@@ -9,7 +9,7 @@ import {
   diskPlan,
   dnsPlan,
   ENGINE_NAMES,
-  fault,
+  faultPlan,
   FAULT_KINDS,
   heapsPlan,
   ms,
@@ -68,7 +68,7 @@ const step = allOf({
   /** If true, the next step does not wait for this one, unless both need the same cluster. */
   overlaps: boolean,
   /** The faults during the step. Their times count from its start. */
-  faults: listOf(fault, "faults"),
+  faults: listOf(faultPlan, "faults"),
 });
 export type StepPlan = Of<typeof step>;
 

@@ -18,8 +18,8 @@ export function bytesOf(value: Value): ByteString {
   });
 }
 
-/** Returns the model's name for a key of etcd's API. */
-export function nameOf(key: ByteString): string {
+/** Converts a key of etcd's API to the model's key. */
+export function decodeKey(key: ByteString): string {
   return key.replace(/[\u0080-\u00ff]+/g, (run) => {
     const text = decoder.decode(Uint8Array.from(run, (byte) => byte.charCodeAt(0)));
     return bytesOf(text) === run

@@ -36,7 +36,7 @@ import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionStep } f
 import type { IncrementStep, LeaderOp, RangeCondition, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdRow, EtcdTxnResult, Failed, Int64 } from "../../../kvraft/internal.js";
 import { runTxn } from "./model-etcd.js";
-import { bytesOf, nameOf } from "./model-keys.js";
+import { bytesOf, decodeKey } from "./model-keys.js";
 
 type Stored = Omit<Entry, "lease">;
 
@@ -50,15 +50,15 @@ export interface KeyState extends Stored {
 /** A lease of the model. It never expires by itself: only a command in the log ends it. */
 interface Lease {
   readonly ttlMs: number;
-  /** Whether the lease was made for a single key's TTL, and so ends with its last key. */
-  readonly isOwn: boolean;
+  /** Whether a write with a TTL created the lease. Such a lease ends as soon as no key is attached to it. */
+  readonly isImplicit: boolean;
 }
 
 /** The changes of one revision: each key once, with its state before and after. Null means absent. */
 export interface Revision {
   readonly revision: number;
   /** The cluster version that was in force. */
-  readonly rules: number;
+  readonly clusterVersion: number;
   readonly before: ReadonlyMap<string, KeyState | null>;
   readonly after: ReadonlyMap<string, KeyState | null>;
 }
@@ -85,14 +85,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly leases = new Map<Int64, Lease>();
   /** revisions[i] is revision i + 1. */
   readonly revisions: Revision[] = [];
-  /** The real store need not have history before this revision, because it was not asked to keep any. */
+  /** The revision since which the real store has been set to keep a history. It may have forgotten earlier ones. */
   rememberedFrom = 1;
   /** The revision of the last compaction. */
   compacted = 0;
   /** Called with each of etcd's commands that is applied. */
   onEtcd: (op: EtcdOp, result: number | EtcdTxnResult | Failed) => void = () => {};
   /** The cluster version in force. */
-  rules = 0;
+  clusterVersion = 0;
   /** The highest version of any deleted key. A new key's version begins above it. */
   #deletedVersion = 0;
   /** The term of the latest lease checkpoint. Expiries from earlier terms are ignored. */
@@ -122,8 +122,8 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return found.toSorted((a, b) => (this.#precedes(a.key, b.key) ? -1 : 1));
   }
 
-  onRules(rules: number): void {
-    this.rules = rules;
+  onRules(clusterVersion: number): void {
+    this.clusterVersion = clusterVersion;
   }
 
   /** Moves the store to another group, whose terms have nothing to do with the earlier ones. */
@@ -133,7 +133,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 
   /** Keys sort by their bytes from cluster version 2 on. */
   #precedes(key: string, other: string): boolean {
-    return this.rules < 2 ? key < other : bytesOf(key) < bytesOf(other);
+    return this.clusterVersion < 2 ? key < other : bytesOf(key) < bytesOf(other);
   }
 
   #isBetween(key: string, from: string, to: string): boolean {
@@ -145,8 +145,8 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return this.at(revision, "").map(etcdRowOf);
   }
 
-  apply(written: WriteOp, { limits, rules = this.rules }: Context): WriteResult {
-    this.rules = rules;
+  apply(written: WriteOp, { limits, rules: clusterVersion = this.clusterVersion }: Context): WriteResult {
+    this.clusterVersion = clusterVersion;
     const op = written as WriteOp | LeaderOp;
     if (op[0] === OpKind.checkpoint) {
       this.#leaseTerm = Math.max(this.#leaseTerm, op[CheckpointAt.term]);
@@ -159,10 +159,13 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
 
     this.#draft = { before: new Map(), after: new Map() };
-    const effect = this.#apply(op);
-    if (this.#draft.before.size > 0) this.revisions.push({ revision: this.revision + 1, rules, ...this.#draft });
+    const outcome = this.#execute(op);
+    if (this.#draft.before.size > 0) {
+      this.revisions.push({ revision: this.revision + 1, clusterVersion, ...this.#draft });
+    }
     if ((limits.historyBytes ?? 0) === 0) this.rememberedFrom = this.revision + 1;
-    return typeof effect === "number" ? this.#resultOf(op, effect) : effect;
+    // Most results contain the new revision, so they can be built only now.
+    return typeof outcome === "number" ? this.#resultOf(op, outcome) : outcome;
   }
 
   /**
@@ -180,7 +183,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return [this.revision, effect];
       case OpKind.delete:
       case OpKind.touch:
-        return effect === 0 ? 0 - this.revision : this.revision;
+        return effect === 0 ? negated(this.revision) : this.revision;
       case OpKind.putFor: {
         const queue = op[PutForAt.queue];
         return queue === undefined ? this.revision : [this.revision, this.#othersIn(queue, op[PutForAt.key])];
@@ -196,7 +199,10 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
   }
 
-  /** Counts the other waiters in a lock's queue, whose keys have the prefix `queue`. */
+  /**
+   * Counts the other waiters in a lock's queue. A waiter's key is `queue` plus a name, which has no slash and does not
+   * begin with a dot. Other keys may share that prefix.
+   */
   #othersIn(queue: string, ownKey: string): number {
     const isWaiter = (key: string): boolean => {
       const name = key.slice(queue.length);
@@ -217,8 +223,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     throw new Error("the reference model does not support restoring snapshots");
   }
 
-  /** Executes a write. Returns its finished result, or a number, the effect from which `#resultOf` builds one. */
-  #apply(op: WriteOp): WriteResult {
+  /**
+   * Makes a write's changes. It returns a number, from which `#resultOf` builds the result. Refusals, failures and
+   * transactions return their whole result instead.
+   */
+  #execute(op: WriteOp): WriteResult {
     switch (op[0]) {
       case OpKind.transaction:
         return this.#transact(op[TransactionAt.conditions], op[TransactionAt.thenOps], op[TransactionAt.otherwiseOps]);
@@ -228,7 +237,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.etcdRevoke: {
         // The first of these commands raises an empty store to revision 1, which changes no key.
         if (this.revision === 0) {
-          this.revisions.push({ revision: 1, rules: this.rules, before: new Map(), after: new Map() });
+          this.revisions.push({
+            revision: 1,
+            clusterVersion: this.clusterVersion,
+            before: new Map(),
+            after: new Map(),
+          });
         }
         const result = this.#applyEtcd(op);
         this.onEtcd(op, result);
@@ -241,7 +255,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.putFor:
         return this.#grant(op[PutForAt.lease], op[PutForAt.ttlMs], true)
           ? this.#put(op[PutForAt.key], op[PutForAt.value], op[PutForAt.lease])
-          : [Refused.lease, 0, 0];
+          : refusal(Refused.lease);
       case OpKind.increment: {
         const [, key, by, lease, ttlMs] = op;
         return this.#increment([INCREMENT_STEP, key, by, null, null, lease, ttlMs] as IncrementStep, 0);
@@ -278,11 +292,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const state = {
       revision: () => this.#draftRevision,
       compacted: this.compacted,
-      // Revision 0 means the present. A read of an earlier revision gets no rows, because it is served afterwards.
+      // Revision 0 means the present. Earlier revisions are no part of the command's result, because the server reads
+      // them separately once the command is applied.
       rows: (revision: number) => (revision > 0 ? null : this.rowsAt(this.revision)),
       hasLease: (lease: Int64) => this.leases.has(lease),
-      put: (key: string, value: Value, lease: Int64) => void this.#put(nameOf(key), value, lease),
-      delete: (key: string) => this.#set(nameOf(key), null),
+      put: (key: string, value: Value, lease: Int64) => void this.#put(decodeKey(key), value, lease),
+      delete: (key: string) => this.#set(decodeKey(key), null),
     };
     const result = runTxn(state, txn);
     if (isFailed(result)) this.#rollBack(copy);
@@ -300,9 +315,9 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return true;
   }
 
-  #grant(lease: Int64, ttlMs: number, isOwn: boolean): boolean {
+  #grant(lease: Int64, ttlMs: number, isImplicit: boolean): boolean {
     if (this.leases.has(lease)) return false;
-    this.leases.set(lease, { ttlMs, isOwn });
+    this.leases.set(lease, { ttlMs, isImplicit });
     return true;
   }
 
@@ -314,12 +329,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return this.#putLeased(op[PutAt.key], op[PutAt.value], op[PutAt.lease], op[PutAt.ttlMs]);
       case OpKind.append:
         if (item === undefined) return this.#put(op[AppendAt.key], op[AppendAt.text]);
-        if (typeof item.value !== "string") return [Refused.notText, 0, 0];
+        if (typeof item.value !== "string") return refusal(Refused.notText);
         return this.#put(op[AppendAt.key], item.value + op[AppendAt.text], item.lease);
       case OpKind.putIf:
         return (item?.version ?? 0) === op[PutIfAt.version]
           ? this.#putLeased(op[PutIfAt.key], op[PutIfAt.value], op[PutIfAt.lease], op[PutIfAt.ttlMs])
-          : 0 - (item?.version ?? 0);
+          : negated(item?.version ?? 0);
       case OpKind.delete:
         if (item !== undefined) this.#set(op[DeleteAt.key], null);
         return item?.version ?? 0;
@@ -337,11 +352,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   #increment([, key, by, atLeast, atMost, lease, ttlMs]: IncrementStep, index: number): number | Refusal {
     const { value = "0" } = this.items.get(key) ?? {};
     if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, index, 0];
-    const sum = BigInt(value) + BigInt(by);
-    if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, index, 0];
+    const current = BigInt(value);
+    const sum = current + BigInt(by);
+    if (!isSafe(current) || !isSafe(sum)) return [Refused.overflow, index, 0];
     if (sum < (atLeast ?? -Infinity) || sum > (atMost ?? Infinity)) {
       // The casts are needed because the public type `Refusal` does not list `OUT_OF_BOUNDS` among its reasons.
-      return [OUT_OF_BOUNDS as number, index, Number(BigInt(value))] as Refusal;
+      return [OUT_OF_BOUNDS as number, index, Number(current)] as Refusal;
     }
 
     const result = this.items.has(key)
@@ -354,20 +370,20 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     if (lease === undefined) return this.#put(key, value);
     if (lease === KEEP_LEASE) return this.#put(key, value, this.items.get(key)?.lease);
     const isValid = ttlMs === undefined ? this.leases.has(lease) : this.#grant(lease, ttlMs, true);
-    return isValid ? this.#put(key, value, lease) : [Refused.lease, 0, 0];
+    return isValid ? this.#put(key, value, lease) : refusal(Refused.lease);
   }
 
   #put(key: string, value: Value, lease: Int64 = 0): number {
     const item = this.items.get(key);
     const modified = this.revision + 1;
     const version = (item?.version ?? this.#deletedVersion) + 1;
-    const firstEtcdVersion = this.rules < 2 ? version : 1;
+    const firstEtcdVersion = this.clusterVersion < 2 ? version : 1;
     const etcdVersion = item === undefined ? firstEtcdVersion : item.etcdVersion + 1;
     this.#set(key, { key, value, version, etcdVersion, created: item?.created ?? modified, modified, lease });
     return version;
   }
 
-  /** Every change goes through here. A lease that was made for one key ends with its last key. */
+  /** Every change goes through here. An implicit lease ends when it loses its last key. */
   #set(key: string, item: KeyState | null): void {
     const old = this.items.get(key);
     if (!this.#draft.before.has(key)) this.#draft.before.set(key, old ?? null);
@@ -378,7 +394,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     } else {
       this.items.set(key, item);
     }
-    if (old !== undefined && old.lease !== item?.lease && this.leases.get(old.lease)?.isOwn === true) {
+    if (old !== undefined && old.lease !== item?.lease && this.leases.get(old.lease)?.isImplicit === true) {
       if (![...this.items.values()].some(({ lease }) => lease === old.lease)) this.leases.delete(old.lease);
     }
   }
@@ -453,6 +469,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 
 /** The fields of a key that a condition can test, by their numbers in a command. */
 const CONDITION_FIELDS = ["version", "created", "modified", "value"] as const;
+
+/** Unlike `-value`, this never returns -0. */
+const negated = (value: number): number => 0 - value;
+
+const isSafe = (value: bigint): boolean => Number.isSafeInteger(Number(value));
+
+/** Builds a refusal that is not about a size limit, so that its wanted amount and its limit are both 0. */
+const refusal = (reason: Refusal[0]): Refusal => [reason, 0, 0];
 
 /** A condition on one key is a tuple of four, and one on a range is longer. */
 function isKeyCondition(condition: Condition | RangeCondition): condition is Condition {

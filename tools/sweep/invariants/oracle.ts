@@ -81,8 +81,8 @@ export class Oracle extends LogOracle {
 
   constructor(servers: number, fail: (rule: Invariant, message: string) => void, initialMembers = servers) {
     super(servers, fail, initialMembers);
-    this.#boots = this.disks.map(newBoot);
-    this.#unsentVotes = this.disks.map(() => new Map());
+    this.#boots = Array.from({ length: servers }, newBoot);
+    this.#unsentVotes = Array.from({ length: servers }, () => new Map());
   }
 
   protected override committedAt(index: number): Committed | undefined {
@@ -92,6 +92,7 @@ export class Oracle extends LogOracle {
   // ---- boots --------------------------------------------------------------------------------------------------------
 
   started({ server, stored }: ClusterEventOf<"started">): void {
+    // A recovered term that is lower than the durable one violates "termsGrow".
     const snapshot = this.recover(server, stored, "termsGrow");
     const boot = newBoot();
     const base = snapshot?.index ?? 0;
@@ -144,7 +145,8 @@ export class Oracle extends LogOracle {
 
     for (const index of held) {
       const { term, inTerm } = this.committed[index - 1] as Committed;
-      // A server in a term before the commit was not part of its majority, so its old leader may truncate the entry.
+      // A server may truncate the entry while its own term is below `inTerm`. It then still follows an older leader,
+      // and the commit has not counted on its copy.
       if (durable.termAt(index) !== term && inTerm <= durable.term) {
         this.fail(
           "committedDurable",
@@ -207,7 +209,7 @@ export class Oracle extends LogOracle {
     if (input.type === "request" && input.message.type === "requestVote" && !input.message.preVote) {
       this.#noteGrantedVote(server, input.request, input.message.candidate, effects);
     }
-    if (input.type === "propose" && input.members !== undefined) this.#noteChange(server, boot, state);
+    if (input.type === "propose" && input.members !== undefined) this.#onChangeProposed(server, boot, state);
     this.#checkMembers(server, boot, state, input.type);
 
     if (state.role === "leader" && !state.config.leaseReads) {
@@ -252,7 +254,9 @@ export class Oracle extends LogOracle {
     return this.#lastChange(state)?.list ?? this.members.firstOf(server);
   }
 
-  #noteChange(server: number, { commitIndex, lastIndex }: Boot, state: RaftState): void {
+  /** Checks and records a change of the members, if the server has appended it. `before` is as of the previous step. */
+  #onChangeProposed(server: number, before: Boot, state: RaftState): void {
+    const { commitIndex, lastIndex } = before;
     const { log, term } = state;
     if (log.lastIndex === lastIndex) return;
     const last = this.#lastChange(state);
@@ -268,7 +272,7 @@ export class Oracle extends LogOracle {
     const { role } = state;
     if (role !== boot.role && role !== "follower") this.members.checkCampaign(server, this.#membersOf(server, state));
     boot.role = role;
-    // Only a leader's message, a proposal or a restart changes a log.
+    // Neither a reply nor a finished write changes the log.
     if (this.#changes.length === 0 || input === "reply" || input === "persisted") return;
 
     const logged = this.#lastChange(state)?.list;
@@ -308,12 +312,31 @@ export class Oracle extends LogOracle {
 
     // The follower's disk must hold the entry at `matchIndex`, but only until the follower learns of a later leader,
     // which may truncate its log.
-    const member = this.#membersOf(server, state).members.find(({ id }) => id === from);
-    const disk = this.disks[member === undefined ? from : this.members.slotOf(member)] as DurableState;
+    const disk = this.#diskOfMember(from, this.#membersOf(server, state));
     if (matchIndex === 0 || matchIndex < log.lastIncludedIndex || disk.term > term) return;
     if (!disk.holds(matchIndex, log.termAt(matchIndex) ?? -1)) {
       this.fail("matchDurable", `leader ${server} of term ${term} counts on server ${from} up to ${matchIndex}`);
     }
+  }
+
+  /**
+   * Returns the disk with which a list names a server, even a wiped one. If it is no member, that is its first disk.
+   */
+  #diskOfMember(server: number, { members }: MemberList): DurableState {
+    const member = members.find(({ id }) => id === server);
+    const slot = member === undefined ? server : this.members.slotOf(member);
+    return this.disks[slot] as DurableState;
+  }
+
+  /** Returns the slots that have voted for a candidate. Its own vote counts as soon as it is on its disk. */
+  #votesFor(candidate: number, term: number): number {
+    let votes = 0;
+    for (const slot of this.disks.keys()) {
+      if (this.#votes.get(term * SLOTS + slot) === candidate) votes |= 1 << slot;
+    }
+    const { head } = this.disk(candidate);
+    const hasOwnVote = head?.[HeadAt.term] === term && head[HeadAt.votedFor] === candidate;
+    return hasOwnVote ? votes | this.members.bit(candidate) : votes;
   }
 
   #checkNewLeader(server: number, state: RaftState): void {
@@ -322,12 +345,7 @@ export class Oracle extends LogOracle {
     if (other !== server) this.fail("electionSafety", `servers ${other} and ${server} both lead term ${term}`);
     this.#leaders.set(term, server);
 
-    let votes = 0;
-    for (const [slot, { head }] of this.disks.entries()) {
-      const isOwn =
-        slot === this.members.slot(server) && head?.[HeadAt.term] === term && head[HeadAt.votedFor] === server;
-      if (isOwn || this.#votes.get(term * SLOTS + slot) === server) votes |= 1 << slot;
-    }
+    const votes = this.#votesFor(server, term);
     const members = this.#membersOf(server, state);
     if (!this.members.isQuorum(members, votes)) {
       const among = describeMembers(members);
@@ -343,8 +361,8 @@ export class Oracle extends LogOracle {
   }
 
   /**
-   * A server that lacks a committed entry must not be as up to date (§5.4.1) as a majority of the voters that its disk
-   * names.
+   * Fails if a server that lacks a committed entry could win an election. It could if a majority of the voters that its
+   * disk names would find its log up to date (§5.4.1).
    */
   override checkPossibleElections(): void {
     const index = this.maxCommitted;
@@ -418,7 +436,7 @@ export class Oracle extends LogOracle {
 
   /** Checks a message when it really leaves the server, which may be later than the step that produced it. */
   released({ server, effect, state }: ClusterEventOf<"released">): void {
-    // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.
+    // One function for both kinds of message would see too many object shapes to be fast.
     if (effect.type === "send") {
       this.#checkRequest(server, effect.message);
     } else if (effect.type === "reply") {
@@ -461,10 +479,11 @@ export class Oracle extends LogOracle {
     );
   }
 
-  #checkAcknowledged(server: number, index: number, { log, term }: RaftState): void {
-    // The entry cannot be looked up if a snapshot has replaced it. If the server has moved on to another term, that
-    // term's leader may have replaced it.
-    if (index <= log.lastIncludedIndex || term !== this.disk(server).term) return;
+  #checkAcknowledged(server: number, index: number, { log, term: termInMemory }: RaftState): void {
+    // The entry cannot be looked up if a snapshot has replaced it.
+    if (index <= log.lastIncludedIndex) return;
+    // The reply has the disk's term, but the memory may be in a later one, whose leader has replaced the entry there.
+    if (termInMemory !== this.disk(server).term) return;
     if (!this.disk(server).holds(index, log.termAt(index) ?? -1)) {
       this.fail("saidDurable", `server ${server} acknowledges entries up to ${index} that are not durable`);
     }

@@ -26,7 +26,7 @@ interface Proposal {
   voters: number;
 }
 
-/** A ballot in which a server has led. It serves the instances from one chosen entry of members to the next. */
+/** A ballot in which a server has led. It has one list of members, so it ends at the next stop sign. */
 interface Ballot {
   /** The commit index of its leader when phase 1 ended, and the members as of that index. */
   readonly from: number;
@@ -69,8 +69,8 @@ export class PaxosOracle extends LogOracle {
 
   constructor(servers: number, fail: (rule: Invariant, message: string) => void, initialMembers = servers) {
     super(servers, fail, initialMembers);
-    this.#boots = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
-    this.#accepted = this.disks.map(() => new Set());
+    this.#boots = Array.from({ length: servers }, () => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
+    this.#accepted = Array.from({ length: servers }, () => new Set());
   }
 
   protected override committedAt(instance: number): Entry | undefined {
@@ -131,7 +131,7 @@ export class PaxosOracle extends LogOracle {
       const { ballot, entry, instance } = vote;
       // A vote implies a promise of its ballot, so that promise must be on the disk too.
       if (ballot > disk.term) this.fail("promiseKept", `server ${server} votes in ${ballot}, promised is ${disk.term}`);
-      // A learner may store a chosen value in any ballot.
+      // A vote below the earlier promise breaks it. Only a value that is already chosen may be stored in any ballot.
       if (ballot < promised && !isSame(this.chosen[instance]?.entry, entry)) {
         this.fail(
           "promiseKept",
@@ -155,7 +155,7 @@ export class PaxosOracle extends LogOracle {
     if (proposal === undefined) {
       proposal = { entry, voters: 0 };
       proposals.set(ballot, proposal);
-      this.#checkStopSign({ ballot, entry, instance });
+      this.#onFirstProposal({ ballot, entry, instance });
     } else if (!isSame(proposal.entry, entry)) {
       this.fail("oneProposal", `${who} another value in ballot ${ballot} of instance ${instance} than others know`);
     }
@@ -169,8 +169,11 @@ export class PaxosOracle extends LogOracle {
     return proposal;
   }
 
-  /** Checks the first proposal of a ballot in an instance. */
-  #checkStopSign({ ballot, entry, instance }: InstanceVote): void {
+  /**
+   * Records a ballot's first proposal for an instance. It must not follow a stop sign. If it is one, it must be a legal
+   * change of the members.
+   */
+  #onFirstProposal({ ballot, entry, instance }: InstanceVote): void {
     const led = this.#ballots.get(ballot);
     if (led === undefined) return;
     led.last = Math.max(led.last, instance);
@@ -191,7 +194,12 @@ export class PaxosOracle extends LogOracle {
     this.members.checkChange(proposerOf(ballot), led.members, decodeMembers(entry.data), isSettled);
   }
 
-  /** Whether members are chosen in an instance after `from` and before `to`. */
+  /** Returns the members whose votes count in an instance: those of the last stop sign that is chosen before it. */
+  #acceptorsOf(instance: number): MemberList {
+    return this.members.committedAt(instance - 1);
+  }
+
+  /** Whether a stop sign is chosen in an instance after `from` and before `to`. */
   #hasStopBetween(from: number, to: number): boolean {
     return (this.#stops.findLast((stop) => stop < to) ?? 0) > from;
   }
@@ -201,9 +209,9 @@ export class PaxosOracle extends LogOracle {
     const { ballot, entry, instance } = vote;
     const proposal = this.#propose(vote, `server ${server} has voted for`);
     proposal.voters |= this.members.bit(server);
-    if (!this.members.isQuorum(this.members.committedAt(instance - 1), proposal.voters)) return;
-    // A ballot chooses nothing beyond a stop sign, because the later instances belong to other members. If no
-    // server has led in the ballot, it has no members of its own, and there is nothing to check.
+    if (!this.members.isQuorum(this.#acceptorsOf(instance), proposal.voters)) return;
+    // A ballot chooses nothing beyond a stop sign, because the later instances belong to other members. Only a
+    // ballot with a known leader has members of its own, so no other is checked.
     const led = this.#ballots.get(ballot);
     if (led !== undefined && this.#hasStopBetween(led.from, instance)) return;
 
@@ -217,13 +225,7 @@ export class PaxosOracle extends LogOracle {
     }
     if (known !== undefined && known.ballot <= ballot) return;
     this.chosen[instance] = { ballot, entry };
-    if (known === undefined && entry.type === EntryType.members) {
-      this.#stops.push(instance);
-      this.members.commit(instance, decodeMembers(entry.data));
-      // Later instances belong to the new members. What the old members voted for there no longer counts. No server has
-      // learned it, because this instance was still a hole.
-      this.chosen.length = instance + 1;
-    }
+    if (known === undefined && entry.type === EntryType.members) this.#onStopSignChosen(instance, entry);
 
     for (const [other, { entry: value }] of this.#proposals[instance] as Map<number, Proposal>) {
       if (other > ballot && !isSame(value, entry)) {
@@ -233,6 +235,16 @@ export class PaxosOracle extends LogOracle {
         );
       }
     }
+  }
+
+  /**
+   * Hands all later instances to the new members. A value that the old members seemed to have chosen there is dropped.
+   * No server can have committed it, because servers commit in order, and this instance was not chosen yet.
+   */
+  #onStopSignChosen(instance: number, entry: Entry): void {
+    this.#stops.push(instance);
+    this.members.commit(instance, decodeMembers(entry.data));
+    this.chosen.length = instance + 1;
   }
 
   /**
@@ -246,7 +258,7 @@ export class PaxosOracle extends LogOracle {
       for (const [slot, disk] of this.disks.entries()) {
         if (instance > disk.base && (disk.termAt(instance) ?? 0) < chosen.ballot) unaware |= 1 << slot;
       }
-      if (!this.members.isQuorum(this.members.committedAt(instance - 1), unaware)) continue;
+      if (!this.members.isQuorum(this.#acceptorsOf(instance), unaware)) continue;
       this.fail("chosenProposed", `a server could win an election without the value chosen in instance ${instance}`);
     }
   }
@@ -275,7 +287,9 @@ export class PaxosOracle extends LogOracle {
     if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
 
     if (role === "follower") return;
-    const knownMembers = this.members.committedAt(commitIndex, this.members.firstOf(server));
+    // Before it has committed any change, a founder knows the initial members, and any other server knows none.
+    const initialMembers = this.members.firstOf(server);
+    const knownMembers = this.members.committedAt(commitIndex, initialMembers);
     this.members.checkCampaign(server, knownMembers);
 
     if (role !== "leader") return;
@@ -293,7 +307,7 @@ export class PaxosOracle extends LogOracle {
       if (answer.type === "acceptReply" && message.type === "accept" && answer.ballot === message.ballot) {
         this.#accepted[server]?.add(request);
       } else if (answer.type === "prepareReply" && message.type === "prepare" && answer.granted && !answer.probe) {
-        this.#checkPromisedVotes(server, message.ballot, message.from, answer);
+        this.#checkPromisedVotes(server, message, answer);
       }
     }
   }
@@ -304,14 +318,13 @@ export class PaxosOracle extends LogOracle {
    */
   #checkPromisedVotes(
     server: number,
-    ballot: number,
-    from: number,
+    { ballot, from: firstInstance }: PaxosRequest & { type: "prepare" },
     { commitIndex, next, votes }: PaxosReply & { type: "prepareReply" },
   ): void {
     const told = new Map(votes.map((vote) => [vote.instance, vote.ballot]));
     const disk = this.disk(server);
     const end = next === 0 ? disk.lastIndex + 1 : next;
-    for (let instance = Math.max(from, commitIndex + 1); instance < end; instance++) {
+    for (let instance = Math.max(firstInstance, commitIndex + 1); instance < end; instance++) {
       const voted = disk.termAt(instance) ?? 0;
       if (voted < ballot && (told.get(instance) ?? 0) < voted) {
         this.fail(
@@ -323,7 +336,8 @@ export class PaxosOracle extends LogOracle {
   }
 
   #checkNewLeader(server: number, state: PaxosState): void {
-    const { chosenBefore, commitIndex, log, term } = state;
+    // The leader believes that earlier leaders have had all instances chosen up to `lastChosen`, inclusive.
+    const { chosenBefore: lastChosen, commitIndex, log, term } = state;
     this.#checkBallotOwner(server, term);
     const members = this.members.committedAt(commitIndex);
     this.#ballots.set(term, { from: commitIndex, members, stopAt: Infinity, last: 0 });
@@ -334,19 +348,18 @@ export class PaxosOracle extends LogOracle {
     if (!isSameList(members, state.members.list)) {
       this.fail("membersKnown", `leader ${server} uses ${describeMembers(state.members.list)}, which are not chosen`);
     }
-    if (this.#hasStopBetween(commitIndex, chosenBefore + 1)) {
+    if (this.#hasStopBetween(commitIndex, lastChosen + 1)) {
       this.fail("ballotMembers", `leader ${server} of ballot ${term} skips chosen members that it has not learned`);
     }
 
-    // The leader believes that the instances up to `chosenBefore` were chosen under earlier leaders.
-    for (let i = commitIndex + 1; i <= chosenBefore; i++) {
+    for (let i = commitIndex + 1; i <= lastChosen; i++) {
       if (this.chosen[i] === undefined) {
         this.fail("committedChosen", `leader ${server} of ballot ${term} wrongly treats instance ${i} as chosen`);
       }
     }
 
     // Phase 1 must have found each later value that a lower ballot has chosen, up to the first stop sign.
-    for (let i = Math.max(commitIndex, chosenBefore) + 1; i < this.chosen.length; i++) {
+    for (let i = Math.max(commitIndex, lastChosen) + 1; i < this.chosen.length; i++) {
       const chosen = this.chosen[i];
       if (chosen !== undefined && chosen.ballot < term && !isSame(log.voteAt(i)?.entry, chosen.entry)) {
         this.fail("chosenProposed", `leader ${server} of ballot ${term} lacks the value chosen in instance ${i}`);

@@ -108,8 +108,10 @@ function wrongOutcome(sale: Sale, store: ModelStore): string | null {
 }
 
 function wrongCommit(sale: Sale, commit: Revision, store: ModelStore): string | null {
-  const { revision, rules } = commit;
-  if (sale.isLarge && !supports(rules, "largeTransactions")) return `is too large for cluster version ${rules}`;
+  const { revision, clusterVersion } = commit;
+  if (sale.isLarge && !supports(clusterVersion, "largeTransactions")) {
+    return `is too large for cluster version ${clusterVersion}`;
+  }
   const before = itemsAt(store, revision - 1);
   const after = itemsAt(store, revision);
   const { writes, bounds, wrongRead } = effectOf(sale, before);

@@ -1,5 +1,8 @@
 // The table of all faults that a plan can contain. For each kind it has the fields, the generator and the description.
 // cluster/nemesis.ts injects them during the chaos phase, the first part of a run.
+//
+// Fields are declared by their validators. `Checks` is an object of validators, `Checked<F>` the type of the object
+// that they accept, and `Of<C>` the type that a single validator accepts.
 
 import { forkRandom, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import type { Checked, Checks, Random } from "../../../runtime/index.js";
@@ -27,8 +30,8 @@ export interface FaultContext {
   readonly chaosMs: number;
   /** If true, clock faults stay within the drift that leases tolerate. */
   readonly leaseReads: boolean;
-  /** The servers that the cluster must do without after the chaos phase. */
-  readonly spare: readonly number[];
+  /** The servers whose files a fault may destroy, because the run can finish without them. */
+  readonly expendable: readonly number[];
 }
 
 /** Each fault begins at `atMs`, counted from the start of the run, and is healed `forMs` later. */
@@ -47,7 +50,7 @@ interface FaultClass<F extends Checks> {
   readonly isChained: boolean;
   /** Generates the fault's fields. It may override the duration in `when`. */
   readonly generate: (random: Random, context: FaultContext, when: Times) => Checked<F> & Partial<Times>;
-  /** Describes the fault briefly. `whom` names its targets if the plan left them open. */
+  /** Describes the fault briefly. If the run has chosen its targets, `whom` names them after a space: " S1". */
   readonly words: (fault: Checked<F>, whom: string) => string;
 }
 
@@ -82,7 +85,10 @@ function generateGroups(random: Random, { servers }: FaultContext): number[][] {
  */
 function generateSides(random: Random, groups: number): number[] {
   if (chance(random, 0.5)) return [];
-  return Array.from({ length: MOST_CLIENTS }, () => random.int(chance(random, 0.3) ? -1 : 0, groups - 1));
+  return Array.from({ length: MOST_CLIENTS }, () => {
+    const mayReachAll = chance(random, 0.3);
+    return random.int(mayReachAll ? -1 : 0, groups - 1);
+  });
 }
 
 /** Generates the links to cut: either single directions, or both directions of some links. */
@@ -125,6 +131,14 @@ const names = (servers: readonly number[]): string =>
 
 const clientsOf = (sides: readonly number[], group: number): string =>
   sides.flatMap((side, client) => (side === group ? [`c${client}`] : [])).join(" ");
+
+/** Names each side of a partition by its servers. A side that has only clients is named by those. */
+function describePartition(groups: readonly (readonly number[])[], clients: readonly number[]): string {
+  const sides = groups.map((group, i) => (group.length > 0 ? names(group) : clientsOf(clients, i)));
+  return `partition ${sides.join(" | ")}`;
+}
+
+const ISOLATION_WORDS = { both: "cut off", out: "cut off, unheard", in: "cut off, deaf" };
 
 /** "S0→S1" for one direction, "S0↔S1" for both. */
 export function arrows(cut: readonly Link[]): string {
@@ -224,7 +238,7 @@ export const FAULTS = {
       const groups = generateGroups(r, context);
       return { groups, clients: generateSides(r, groups.length) };
     },
-    ({ clients, groups }) => `partition ${groups.map((group, i) => names(group) || clientsOf(clients, i)).join(" | ")}`,
+    ({ clients, groups }) => describePartition(groups, clients),
   ),
   /** Single directions are cut: partial and one-way partitions. */
   cut: declare(
@@ -247,7 +261,7 @@ export const FAULTS = {
       // Often the isolation ends right after the next election, when the two logs have about the same length.
       return { way, clients, forMs: Math.round(when.forMs * pick(r, [0.25, 1])) };
     },
-    ({ way }, whom) => `leader${whom} ${{ both: "cut off", out: "cut off, unheard", in: "cut off, deaf" }[way]}`,
+    ({ way }, whom) => `leader${whom} ${ISOLATION_WORDS[way]}`,
   ),
   flap: declare(
     {
@@ -306,6 +320,7 @@ export const FAULTS = {
     { server, byMs: number(-MOST_MS, MOST_MS) },
     { most: 2, forMs: [0, 0] },
     (r, context) => {
+      // Lease reads are not safe if a clock jumps, so with them this fault does nothing.
       const byMs = context.leaseReads ? 0 : pick(r, [-2000, -300, 100, 500, 3000, 60_000]);
       return { byMs, server: anyServer(r, context) };
     },
@@ -374,7 +389,7 @@ export const FAULTS = {
   lost: declare(
     { server, what: lostPart },
     { most: 2, forMs: [50, 800] },
-    (r, context) => ({ server: pick(r, context.spare), what: pick(r, LOST_PARTS) }),
+    (r, context) => ({ server: pick(r, context.expendable), what: pick(r, LOST_PARTS) }),
     (fault) => `S${fault.server} loses ${LOST_WORDS[fault.what]}`,
   ),
 
@@ -399,15 +414,18 @@ export const FAULT_KINDS = Object.keys(FAULTS) as readonly FaultKind[];
 /** The fault kinds that matter only if followers serve reads, as they do for etcd's API. */
 export const FOLLOWER_READ_FAULTS: readonly FaultKind[] = ["appendsHeld"];
 const GENERAL_FAULTS = FAULT_KINDS.filter((kind) => !FOLLOWER_READ_FAULTS.includes(kind));
-/** The transient faults, which pass without lasting damage to any server. They suit any load. */
-export const PASSING_FAULTS = GENERAL_FAULTS.filter((kind) => kind !== "lost");
+/** The faults that do no lasting damage to any server. They suit any load. */
+export const TRANSIENT_FAULTS = GENERAL_FAULTS.filter((kind) => kind !== "lost");
 
 type FieldsOf = { readonly [K in FaultKind]: (typeof FAULTS)[K]["fields"] };
-export const fault = kinds(
+/** Validates a fault of any kind. */
+export const faultPlan = kinds(
   "kind",
   Object.fromEntries(FAULT_KINDS.map((kind) => [kind, FAULTS[kind].fields])) as FieldsOf,
 );
-export type Fault = Of<typeof fault>;
+export type Fault = Of<typeof faultPlan>;
+
+export const isClockFault = ({ kind }: Fault): boolean => kind === "clockRate" || kind === "clockJump";
 
 /** Generates a fault of this kind. */
 export function generateFault(kind: FaultKind, random: Random, context: FaultContext, when: Times): Fault {
@@ -432,8 +450,8 @@ export function generateFaults(
 ): Fault[] {
   const faults: Fault[] = [];
   for (const kind of among) {
-    // A server that has lost files stays down, so there must be one to spare.
-    if (kind === "lost" && context.spare.length === 0) continue;
+    // A bare server never recovers from lost files, so the run must not depend on it.
+    if (kind === "lost" && context.expendable.length === 0) continue;
     const { most, forMs, isChained } = FAULTS[kind];
     const stream = forkRandom(random, kind);
     if (!chance(stream, CLASS_RATE)) continue;

@@ -8,17 +8,17 @@
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
-import { generateFaults, type Fault } from "./faults.js";
+import { generateFaults, isClockFault, type Fault } from "./faults.js";
 import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
 import { generateMembers, LEAST_POOL } from "./members.js";
 import { withPauses } from "./pauses.js";
 import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
-import { hasCoordination, scaleClientCount } from "./scale.js";
-import { isScaleScenario, keepsClockRates, withRightClocks, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
+import { hasFurtherClients, scaleClientCount } from "./scale.js";
+import { isScaleScenario, withRightClocks, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
 import { withSales } from "./sales.js";
 import { withUpgrades } from "./upgrades.js";
-import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from "./scenarios.js";
+import { faultContextOf, livenessMs, withNamedScenario, withRandomScenario, type ScenarioName } from "./scenarios.js";
 
 /** The time allowed for the first reply after healing. The product needs half of it. */
 const FIRST_ANSWER_MS = 4000;
@@ -28,6 +28,8 @@ const CLIENT_TIMEOUT_MS = 4000;
 const LEARN_MS = 4000;
 /** Election timeouts that differ by less than this are within about one vote round trip of each other. */
 const CLOSE_MS = 100;
+/** The time allowed for repeated split votes. */
+const SPLIT_VOTES_MS = 4000;
 /** The fraction of the ordinary plans that get the etcd load, which is a tenth of all plans. */
 const ETCD_SHARE = 0.28;
 /**
@@ -37,49 +39,63 @@ const ETCD_SHARE = 0.28;
 const ETCD_STREAM = "etcd load 30";
 
 /**
- * Generates the plan of `seed`, which is the same for each engine except for `limits.firstAnswerMs`. `scenario`
- * overrides the seed's choice. "general" lets the seed choose a scenario, but adds no scale load (a bulk workload, see
- * scale.ts) and no "sales" (transactions that increment counters, see sales.ts).
+ * The kind of plan that a caller asks for:
+ *
+ * - a scenario's name: that scenario.
+ * - "general": the seed chooses among the scenarios of scenarios.ts, and whether the members change.
+ * - undefined: the seed may also choose the etcd load, or a scale load (a bulk workload, see scale.ts).
  */
-export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
+type Choice = ScenarioName | "general" | undefined;
+
+/** Generates the plan of `seed`, which is the same for each engine except for `limits.firstAnswerMs`. */
+export function generatePlan(seed: number, name: EngineName = "raft", scenario?: Choice): Plan {
   const root = new SeededRandom(seed);
   const revisionsStream = forkRandom(root, "revisions");
   let plan = generateVariant(root, seed, scenario);
   plan = withRevisions(revisionsStream, plan);
+  // Sales are transactions that increment counters.
   if (scenario !== "general") plan = withSales(root, plan);
   plan = withUpgrades(root, plan);
   plan = withPauses(plan);
+  return name === "raft" ? plan : withPaxos(plan);
+}
 
-  if (name === "raft") return plan;
+function withPaxos(plan: Plan): Plan {
   const { limits, raft } = plan;
-  if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };
-  // Without pre-vote, a server can become leader although it must fetch a snapshot before it can serve.
-  return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
+  if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: "paxos" };
+  // Without pre-vote, Paxos may elect a leader that is far behind, and must fetch a snapshot before it can serve.
+  return { ...plan, engine: "paxos", limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
 /** Generates the ordinary plan, and may add a scenario, membership changes and the etcd load. */
-function generateVariant(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
+function generateVariant(root: Random, seed: number, scenario: Choice): Plan {
   const membersStream = forkRandom(root, "members");
   const ordinary = generateOrdinary(root, seed);
-  // The scenarios "changing" and "etcd" are an ordinary plan with one of the additions below.
-  let plan = scenario === "changing" || scenario === "etcd" ? ordinary : withScenario(root, ordinary, scenario);
+  let plan = withScenario(root, ordinary, scenario);
   const isOrdinary = plan === ordinary;
 
-  // Unless another scenario was requested, the members change in a third of the plans that suit it.
-  const seedDecides = scenario === undefined || scenario === "general" || scenario === "etcd";
-  const drawsChanges = seedDecides && suitsMemberChanges(plan, ordinary) && chance(membersStream, 1 / 3);
-  if (drawsChanges || scenario === "changing") plan = withMemberChanges(membersStream, ordinary, plan);
+  const changesMembers = decideMemberChanges(membersStream, scenario, suitsMemberChanges(plan, ordinary));
+  if (changesMembers) plan = withMemberChanges(membersStream, ordinary, plan);
 
   const etcdStream = forkRandom(root, ETCD_STREAM);
-  const drawsEtcd = chance(etcdStream, ETCD_SHARE) && scenario === undefined && isOrdinary;
-  return drawsEtcd || scenario === "etcd" ? withEtcdLoad(etcdStream, plan) : plan;
+  const seedChoosesEtcd = chance(etcdStream, ETCD_SHARE);
+  const hasEtcdLoad = scenario === "etcd" || (scenario === undefined && isOrdinary && seedChoosesEtcd);
+  return hasEtcdLoad ? withEtcdLoad(etcdStream, plan) : plan;
+}
+
+/** Unless the caller has asked for a scenario that decides it, the members change in a third of the suitable plans. */
+function decideMemberChanges(random: Random, scenario: Choice, isSuitable: boolean): boolean {
+  if (scenario === "changing") return true;
+  const seedDecides = scenario === undefined || scenario === "general" || scenario === "etcd";
+  return seedDecides && isSuitable && chance(random, 1 / 3);
 }
 
 /** The members may change in an ordinary plan, a long one, and one with workers, watchers or a scale load. */
 function suitsMemberChanges(plan: Plan, ordinary: Plan): boolean {
-  // A plan does not name its scenario. "long" shows in having at least four rounds, and the ordinary plan's core.
+  // A plan does not name its scenario. A "long" one lasts at least four times as long as the ordinary plan. Unlike the
+  // fault-free scenarios, which may last as long, it keeps that plan's `core`.
   const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
-  return plan === ordinary || isLong || hasCoordination(plan);
+  return plan === ordinary || isLong || hasFurtherClients(plan);
 }
 
 /** Turns the servers into a pool of machines in which the members change, and generates new faults for that pool. */
@@ -88,8 +104,8 @@ function withMemberChanges(random: Random, ordinary: Plan, plan: Plan): Plan {
   const { chaosMs, limits, raft } = plan;
   const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum === true && raft.preVote === true);
 
-  // Any server may lose its files (is `spare`), because the operator replaces it.
-  const context = { ...faultContextOf({ ...ordinary, servers }), spare: [...Array(servers).keys()] };
+  // Any server may lose its files, because the operator replaces it.
+  const context = { ...faultContextOf({ ...ordinary, servers }), expendable: [...Array(servers).keys()] };
   const rounds = Math.round(chaosMs / ordinary.chaosMs);
   const faults: Fault[] = [];
   for (let round = 0; round < rounds; round++) {
@@ -103,7 +119,7 @@ function withMemberChanges(random: Random, ordinary: Plan, plan: Plan): Plan {
     ...withRightClocks(plan),
     servers,
     core,
-    faults: scaleClientCount(plan) > 0 ? faults.filter(keepsClockRates) : faults,
+    faults: scaleClientCount(plan) > 0 ? faults.filter((fault) => !isClockFault(fault)) : faults,
     members: generateMembers(forkRandom(random, "changes"), servers, chaosMs),
     limits: {
       ...limits,
@@ -116,14 +132,18 @@ function withMemberChanges(random: Random, ordinary: Plan, plan: Plan): Plan {
 }
 
 /** Turns the ordinary plan into a scenario, or adds a scale load. Returns `ordinary` itself if it does neither. */
-function withScenario(
-  root: Random,
-  ordinary: Plan,
-  scenario: Exclude<ScenarioName, "changing" | "etcd"> | "general" | undefined,
-): Plan {
+function withScenario(root: Random, ordinary: Plan, scenario: Choice): Plan {
+  // These two are an ordinary plan with an addition, which `generateVariant` makes.
+  if (scenario === "changing" || scenario === "etcd") return ordinary;
   if (isScaleScenario(scenario)) return withScaleLoad(root, ordinary, scenario);
-  const plan = generateScenario(forkRandom(root, "world"), ordinary, scenario === "general" ? undefined : scenario);
-  return plan === ordinary && scenario === undefined ? withScaleLoad(root, plan) : plan;
+
+  const scenarioStream = forkRandom(root, "world");
+  if (scenario === "general") return withRandomScenario(scenarioStream, ordinary);
+  if (scenario !== undefined) return withNamedScenario(scenarioStream, ordinary, scenario);
+
+  const plan = withRandomScenario(scenarioStream, ordinary);
+  const hasScenario = plan !== ordinary;
+  return hasScenario ? plan : withScaleLoad(root, ordinary);
 }
 
 /**
@@ -172,22 +192,22 @@ function generateOrdinary(root: Random, seed: number): Plan {
   };
 }
 
-/**
- * Returns the time allowed for the first reply after healing. A leader that can send but not receive blocks elections
- * until check-quorum, once per election timeout, makes it step down. Without check-quorum it can stall clients until
- * they time out. If every vote is needed, two simultaneous candidates split the vote, which recurs when timeouts are
- * close together.
- */
+/** Returns the time allowed for the first reply after healing. */
 function firstAnswerMs(
   { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: Settings,
   { others }: CorePlan,
   needsEveryVote: boolean,
 ): number {
-  const collisionsMs = needsEveryVote && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS ? FIRST_ANSWER_MS : 0;
+  // If every vote is needed, two simultaneous candidates split the vote. That recurs if the timeouts are close
+  // together.
+  const maySplitOften = needsEveryVote && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS;
   // Some elections fail, and the next one comes an election timeout later.
-  const enough = Math.max(FIRST_ANSWER_MS, 4 * electionTimeoutMaxMs) + collisionsMs;
-  if (!checkQuorum) return enough + (others.some(({ fate }) => fate !== "dead") ? CLIENT_TIMEOUT_MS : 0);
-  return enough + (others.some(({ fate }) => fate === "deaf") ? 2 * electionTimeoutMaxMs : 0);
+  const electionMs = Math.max(FIRST_ANSWER_MS, 4 * electionTimeoutMaxMs) + (maySplitOften ? SPLIT_VOTES_MS : 0);
+
+  // Without check-quorum, a leader that is cut off never steps down, and can stall clients until they time out.
+  if (!checkQuorum) return electionMs + (others.some(({ fate }) => fate !== "dead") ? CLIENT_TIMEOUT_MS : 0);
+  // A deaf leader blocks elections until check-quorum, which runs once per election timeout, makes it step down.
+  return electionMs + (others.some(({ fate }) => fate === "deaf") ? 2 * electionTimeoutMaxMs : 0);
 }
 
 type Settings = ReturnType<typeof generateRaft>;
@@ -208,7 +228,7 @@ export function generateRaft(random: Random) {
     maxInflightBytes: pick(random, [300, 2000, 1 << 20]),
     maxAppendBytes: pick(random, [60, 300, 2000, 256 << 10]),
     snapshotChunkBytes: pick(random, [16, 48, 64 << 10]),
-    // The simulated network eventually reports every lost message to its sender.
+    // This turns retransmission timers on. Either value works, because the network reports each loss to the sender.
     lossyNetwork: chance(random, 0.5),
     restMs: pick(random, [0, 20, 60]),
   };
@@ -216,10 +236,11 @@ export function generateRaft(random: Random) {
 
 function generateKv(random: Random): Plan["kv"] {
   const maxRaftState = pick(random, [-1, 200, 400, 800, 2000]);
+  // The same draw selects one plan in five to keep hardly any of its log in memory, and read it back from the disk.
+  const pagesLog = maxRaftState === 800;
   return {
     maxRaftState,
-    // One plan in five keeps hardly any of its log in memory, and reads it back from the disk.
-    ...(maxRaftState === 800 && { logMemoryBytes: 64 }),
+    ...(pagesLog && { logMemoryBytes: 64 }),
     maxSessions: chance(random, 0.15) ? 3 : 10_000,
     readMode: chance(random, 0.2) ? "log" : "barrier",
     ...(chance(random, 0.1) && { maxPendingBytes: random.int(1, 300) }),

@@ -10,13 +10,13 @@ import { integer, boolean, nonEmpty, type Check } from "../../../runtime/index.j
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
 import { checkOperation, intervention } from "./actions.js";
 import { dnsPlan } from "./dns.js";
-import { fault } from "./faults.js";
+import { faultPlan } from "./faults.js";
 import { clockPlan } from "./clocks.js";
 import { heapsPlan } from "./memory.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
 import { proxiesPlan } from "./proxy-format.js";
-import { hasCoordination, scaleLoads } from "./scale.js";
+import { hasFurtherClients, scaleLoads } from "./scale.js";
 import { shardsPlan } from "./shards.js";
 import { watcher, worker } from "./workers.js";
 import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
@@ -181,7 +181,7 @@ const groupFields = {
    */
   core,
   /** In any order; times count from the start of the chaos phase. */
-  faults: listOf(fault, "faults"),
+  faults: listOf(faultPlan, "faults"),
 };
 /** After the chaos phase, each server's syncs and all messages take this much longer, for good. */
 const lastingSlowness = allOf({ syncMs: listOf(ms, "times of each server"), delayMs: ms });
@@ -277,10 +277,21 @@ export function checkPlan(value: unknown): Plan {
   return checked;
 }
 
+/** The parts of a plan that refer to servers by number. */
+const PARTS_WITH_SERVERS = [
+  "core",
+  "electionTimeouts",
+  "far",
+  "faults",
+  "interventions",
+  "members",
+  "proxies",
+  "upgrades",
+] as const;
+
 function checkServerNumbers(checked: Plan): void {
-  const { core: healed, electionTimeouts, far, faults, interventions, members, proxies, servers, upgrades } = checked;
-  const parts = { core: healed, electionTimeouts, far, faults, interventions, members, proxies, upgrades };
-  checkServers(parts, "", integer(0, servers - 1));
+  const { members, servers } = checked;
+  for (const name of PARTS_WITH_SERVERS) checkServers(checked[name], name, integer(0, servers - 1));
   if (members !== undefined) integer(1, servers)(members.first, "members.first");
 }
 
@@ -298,8 +309,7 @@ const KINDS_NEEDING_REVISIONS: readonly OperationKind[] = REVISED_KINDS;
 /** Rejects clients that cannot run, or cannot be checked, with the plan's other settings. */
 function checkLoads(checked: Plan): void {
   const groups = [checked, ...(checked.shards?.groups ?? [])];
-  const hasFurtherClients = hasCoordination(checked);
-  if (hasFurtherClients && groups.some((each) => each.kv.limits !== undefined)) {
+  if (hasFurtherClients(checked) && groups.some((each) => each.kv.limits !== undefined)) {
     throw new InvalidArgumentError(
       "kv.limits cannot be checked together with workers, watchers or scale loads; remove one of them",
     );
@@ -334,7 +344,8 @@ function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNul
   if (whole.expiryLoad?.downtime !== undefined || whole.expiryLoad?.leaderMs !== undefined) {
     throw new InvalidArgumentError("with shards, expiryLoad can have only bursts; remove its other fields");
   }
-  if (whole.upgrades?.length !== 0) {
+  // Without `upgrades`, all servers would stay at version 1.
+  if (whole.upgrades === undefined || whole.upgrades.length > 0) {
     throw new InvalidArgumentError("shards need the newest cluster version from the start; set upgrades to []");
   }
 

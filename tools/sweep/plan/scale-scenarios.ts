@@ -5,7 +5,7 @@
 // of calls that are made together.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
-import { FOLLOWER_READ_FAULTS, generateFaults, type Fault } from "./faults.js";
+import { FOLLOWER_READ_FAULTS, generateFaults, isClockFault } from "./faults.js";
 import { chance, pick } from "./random.js";
 import {
   MIN_LEADER_MS,
@@ -68,10 +68,10 @@ export function withShardedScaleLoad(plan: Plan): Plan {
   const { kv, seed, shards } = plan;
   // Scale loads are checked against a reference model, which does not implement the store's size limits.
   if (shards === undefined || [plan, ...shards.groups].some((group) => group.kv.limits !== undefined)) return plan;
+  // The generators also adapt the settings, clients and faults, for an unsharded store. Only their load is taken.
   const loaded = withScaleLoad(new SeededRandom(seed), plan);
   if (loaded === plan) return plan;
 
-  // `loaded` also has other settings, clients and faults. Only its load is taken.
   const { expiryLoad, jobLoad, popularLoad, queueLoad, watchLoad } = loaded;
   const largerReplies = { maxReplyBytes: 8 * KB };
   return {
@@ -87,14 +87,9 @@ export function withShardedScaleLoad(plan: Plan): Plan {
   };
 }
 
-/** A leader whose clock runs fast may end any lease early, which would excuse the defects that these loads look for. */
-export function keepsClockRates({ kind }: Fault): boolean {
-  return kind !== "clockRate" && kind !== "clockJump";
-}
-
 /**
- * Removes the wall-clock errors from the expiry load. It is for plans whose members change, in which the server with
- * the wrong clock could become a majority.
+ * Removes the wall-clock errors from the expiry load. It is for plans whose members change, because the cluster may
+ * then shrink until too few right clocks are left to outvote the wrong one.
  */
 export function withRightClocks(plan: Plan): Plan {
   const { expiryLoad } = plan;
@@ -117,7 +112,8 @@ function withCapacity(plan: Plan): Plan {
     },
     storage: { ...plan.storage, segmentBytes: 8 * KB, recordBytes: 1024 * KB },
     clients: clients.slice(0, 1),
-    faults: faults.filter(keepsClockRates),
+    // A leader whose clock runs fast may end any lease early, which would excuse the defects that these loads look for.
+    faults: faults.filter((fault) => !isClockFault(fault)),
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
   };
 }
@@ -125,7 +121,8 @@ function withCapacity(plan: Plan): Plan {
 /** Adds bursts of keys that have the same TTL. */
 function addExpiryLoad(random: Random, plan: Plan): Plan {
   const { chaosMs } = plan;
-  // Bursts overlap, so some keys get a new TTL before the old one has run out.
+  // A burst puts `count` keys, numbered from `first`. The ranges overlap, so some keys get a new TTL before the old one
+  // has run out.
   const burst = (atMs: number, ttlMs: number): Burst => ({
     atMs,
     first: random.int(0, 100),
@@ -142,17 +139,23 @@ function addExpiryLoad(random: Random, plan: Plan): Plan {
   if (chance(random, 0.5)) bursts.push(burst(chaosMs, random.int(50, 300)));
   return {
     ...plan,
-    // This also bounds a log entry of expiries, at 12 bytes a key. So an entry has 25 to 50, and a burst needs several.
+    // This also bounds a log entry of expiries, at 12 bytes a key. An entry then expires 25 to 50 keys, so a burst
+    // needs several entries.
     kv: { ...plan.kv, maxReplyBytes: random.int(300, 600) },
     expiryLoad: {
       bursts,
       ...(chance(random, 0.6) && { leaderMs }),
-      ...(chance(random, 0.5) && { downtime: downtimeOf(random, plan) }),
+      ...(chance(random, 0.5) && { downtime: generateDowntime(random, plan) }),
     },
   };
 }
 
-function downtimeOf(random: Random, { chaosMs, servers }: Plan): DowntimePlan {
+/**
+ * Generates an outage of the whole cluster, whose length the servers must count towards the TTLs. They measure it by
+ * their wall clocks, so one of those is wrong during the chaos phase (`clockErrors`), and may be wrong around the
+ * outage.
+ */
+function generateDowntime(random: Random, { chaosMs, servers }: Plan): DowntimePlan {
   // A lone server has to trust its clock.
   const errorMs = (): number => (servers === 1 ? 0 : pick(random, [1, -1]) * pick(random, [1000, HOUR_MS]));
   const clockErrors = Array.from({ length: random.int(1, 2) }, (): ClockError => {
@@ -184,7 +187,8 @@ const WRITE_KINDS = ["put", "put", "put", "append", "append", "delete", "deleteR
 /** Adds many watches, which begin late and must catch up with earlier writes. */
 function addWatchLoad(random: Random, plan: Plan): Plan {
   const { chaosMs } = plan;
-  // The history uses its index only for reads that are more than 128 changes behind, so most runs write more than that.
+  // The store scans its history for a watch that is up to 128 changes behind, and otherwise uses an index by key. Most
+  // runs write more than that, to test both.
   const writes = Array.from({ length: random.int(12, 20) }, (): WritesPlan => {
     const kind = pick(random, WRITE_KINDS);
     const count = kind === "deleteRange" ? 1 : random.int(1, kind === "put" || kind === "append" ? 40 : 8);
@@ -258,31 +262,36 @@ function addJobLoad(random: Random, plan: Plan): Plan {
 
 // ---- the etcd load, which generate.ts adds separately ---------------------------------------------------------------
 
-const ETCD_CALLS = [
-  ...(["write", "write", "write", "write", "write", "write", "read", "read"] as const),
-  ...(["clerk", "clerk", "clerk", "grant", "grant", "revoke", "compact"] as const),
-];
+/**
+ * How often each kind of call is picked. "clerk" is a call of kvraft's own API, on keys that etcd's clients use too.
+ */
+const ETCD_WEIGHTS = { write: 6, read: 2, clerk: 3, grant: 2, revoke: 1, compact: 1 };
+const ETCD_CALLS = Object.entries(ETCD_WEIGHTS).flatMap(([kind, weight]) => Array<string>(weight).fill(kind));
 
 /** Adds clients of etcd's API to a plan, whose members may change. */
 export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
+  // This load needs the larger limits, but it keeps the ordinary plan's frequent snapshots, and all its faults.
   const plan = withCapacity(ordinary);
   const { chaosMs, kv } = plan;
   const timed = () => ({ atMs: random.int(0, chaosMs), seed: random.int(0, 1e9) });
   const calls = Array.from({ length: random.int(40, 100) }, (): EtcdCall => ({
     ...timed(),
-    kind: pick(random, ETCD_CALLS),
+    kind: pick(random, ETCD_CALLS) as EtcdCall["kind"],
   }));
   const watches = Array.from({ length: random.int(2, 5) }, timed);
-  const keepsAll = chance(random, 0.7);
-  const context = { servers: plan.servers, chaosMs, leaseReads: false, spare: [] };
+  const keepsWholeHistory = chance(random, 0.7);
+
   // These faults withhold new entries from a follower, which must not serve stale reads meanwhile.
+  const context = { servers: plan.servers, chaosMs, leaseReads: false, expendable: [] };
   const followerFaults = generateFaults(random, context, FOLLOWER_READ_FAULTS);
+
+  // If the store keeps its whole history, a Clerk watches the shared keys from the first revision on.
   const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
   return {
     ...plan,
     kv: {
       ...kv,
-      historyBytes: keepsAll ? WHOLE_HISTORY_BYTES : 4 * KB,
+      historyBytes: keepsWholeHistory ? WHOLE_HISTORY_BYTES : 4 * KB,
       maxRaftState: ordinary.kv.maxRaftState,
       // Reads and watches must wait while a snapshot is being restored.
       ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
@@ -290,7 +299,7 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
     faults: [...ordinary.faults, ...followerFaults].sort((a, b) => a.atMs - b.atMs),
     // In some runs an etcd command is the first to reach the empty store.
     ...(chance(random, 0.3) && { clients: [] }),
-    ...(keepsAll && { watchers: [watcher] }),
+    ...(keepsWholeHistory && { watchers: [watcher] }),
     etcdLoad: { calls, watches },
   };
 }

@@ -185,7 +185,7 @@ export function scaleClientCount({
 }
 
 /** Whether any client runs beside those whose operations are in the history. */
-export function hasCoordination(
+export function hasFurtherClients(
   plan: ScaleLoads & { readonly workers?: unknown; readonly watchers?: unknown },
 ): boolean {
   return (plan.workers ?? plan.watchers) !== undefined || scaleClientCount(plan) > 0;

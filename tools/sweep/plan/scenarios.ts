@@ -8,7 +8,7 @@
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
 import { chance, pick, shuffled } from "./random.js";
-import { generateFaults, type Fault, type FaultContext } from "./faults.js";
+import { generateFaults, isClockFault, type Fault, type FaultContext } from "./faults.js";
 import { generateClient, generateClients, MARK, MIXES, type ClientPlan, type Operation } from "./load.js";
 import { generateWatchers, generateWorkers } from "./workers.js";
 import type { Plan } from "./plan.js";
@@ -40,18 +40,19 @@ const SCENARIOS = {
 type GeneralScenarioName = keyof typeof SCENARIOS;
 export type ScenarioName = GeneralScenarioName | ScaleScenarioName | "changing" | "etcd";
 
-/** Derives a scenario from an ordinary plan: the named one, or else a random one. */
-export function generateScenario(random: Random, plan: Plan, name = generateName(random)): Plan {
-  return name === null ? plan : SCENARIOS[name].make(forkRandom(random, name), plan);
+/** Derives a scenario from an ordinary plan. */
+export function withNamedScenario(random: Random, plan: Plan, name: GeneralScenarioName): Plan {
+  return SCENARIOS[name].make(forkRandom(random, name), plan);
 }
 
-function generateName(random: Random): GeneralScenarioName | null {
+/** Derives a scenario that is chosen by the shares, or returns `plan` itself if none is chosen. */
+export function withRandomScenario(random: Random, plan: Plan): Plan {
   let roll = random.next();
   for (const name of Object.keys(SCENARIOS) as GeneralScenarioName[]) {
     roll -= SCENARIOS[name].share;
-    if (roll < 0) return name;
+    if (roll < 0) return withNamedScenario(random, plan, name);
   }
-  return null;
+  return plan;
 }
 
 /**
@@ -65,14 +66,21 @@ export function livenessMs(clients: readonly ClientPlan[], { kv, raft }: Pick<Pl
   return 10_000 + 200 * (isTakingTurns ? counts.reduce((sum, count) => sum + count, 0) : Math.max(...counts));
 }
 
-/** The servers outside the `core` are `spare`: the run can finish without them, so a fault may destroy their files. */
+/**
+ * The servers outside the `core` are expendable: the run can finish without them, so a fault may destroy their files.
+ */
 export function faultContextOf({
   chaosMs,
   core,
   raft,
   servers,
 }: Pick<Plan, "chaosMs" | "core" | "raft" | "servers">): FaultContext {
-  return { servers, chaosMs, leaseReads: raft.leaseReads ?? false, spare: core.others.map(({ server }) => server) };
+  return {
+    servers,
+    chaosMs,
+    leaseReads: raft.leaseReads ?? false,
+    expendable: core.others.map(({ server }) => server),
+  };
 }
 
 const everybody = (servers: number): Plan["core"] => ({
@@ -103,6 +111,9 @@ function makeLong(random: Random, plan: Plan): Plan {
   };
 }
 
+/** The budget of a fault-free run: messages per operation and server, not counting heartbeats. */
+const CALM_MESSAGES = 11;
+
 /** A fault-free run with up to two leadership transfers, in which everything must be fast and no work may be wasted. */
 function makeCalm(random: Random, plan: Plan): Plan {
   const chaosMs = random.int(4000, 5000);
@@ -127,7 +138,7 @@ function makeCalm(random: Random, plan: Plan): Plan {
     limits: {
       ...limits,
       elections: 0,
-      messagesPerOperation: 11 * servers,
+      messagesPerOperation: CALM_MESSAGES * servers,
       // With a tiny `maxPendingBytes`, the writes of all clients are serialized.
       slowestMs: kv.maxPendingBytes === undefined ? 700 : 1000,
     },
@@ -148,16 +159,14 @@ function makeCrowded(random: Random, plan: Plan): Plan {
     readerRate: 0,
   };
   const load = forkRandom(random, "load");
-  const faultless = withoutFaults(plan);
-  // The engine's settings are those of the faultless plan even if the faults stay, because an ordinary plan's windows
-  // are tiny.
-  const { limits, raft } = faultless;
+  const { limits } = plan;
   const { maxPendingBytes } = plan.kv;
   const maxSessions = pick(random, [count >> 1, 10_000]);
   const isFaultless = chance(random, 0.5);
   return {
-    ...(isFaultless ? faultless : plan),
-    raft: { ...raft, lossyNetwork: false },
+    ...(isFaultless ? withoutFaults(plan) : plan),
+    // An ordinary plan's replication windows are too small for so many clients.
+    raft: withDefaultPacing(plan.raft),
     kv: {
       ...plan.kv,
       maxRaftState: pick(random, [-1, 20 * KB]),
@@ -191,7 +200,7 @@ function makeFull(random: Random, plan: Plan): Plan {
 function makeCoordinated(random: Random, plan: Plan): Plan {
   const { chaosMs, clients, faults, kv, limits } = plan;
   // If a leader's clock runs fast, leases expire early, and few lock invariants can be checked.
-  const hasClocks = chance(random, 0.3);
+  const hasClockFaults = chance(random, 0.3);
   return {
     ...plan,
     // A client cannot keep a short lease alive if only one entry at a time may wait to be applied.
@@ -204,9 +213,9 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
     clients: clients.slice(0, 2),
     workers: generateWorkers(forkRandom(random, "workers"), chaosMs),
     watchers: generateWatchers(forkRandom(random, "watchers"), chaosMs),
-    faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
-    // There is no `firstAnswerMs`, because that limit counts only replies to the two ordinary clients. Both may still
-    // be waiting at a silent server while the workers, which use the locks and transactions, are being served.
+    faults: faults.filter((fault) => hasClockFaults || !isClockFault(fault)),
+    // This drops `firstAnswerMs`, which counts only replies to the two ordinary clients. Both may be waiting for an
+    // unreachable server, although the cluster already serves the workers.
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
   };
 }
@@ -244,17 +253,23 @@ function makeRestoring(random: Random, plan: Plan): Plan {
   };
 }
 
+/**
+ * Resets the engine's timers and replication windows to their defaults, and turns retransmission off. The other
+ * settings stay, because their defaults depend on whether the plan runs on bare `KVServer`s or on whole nodes.
+ */
+function withDefaultPacing(raft: Plan["raft"]): Plan["raft"] {
+  const { heartbeatMs, electionTimeoutMaxMs, electionTimeoutMinMs } = defaultReplicaConfig;
+  const { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes } = defaultReplicaConfig;
+  const windows = { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes };
+  return { ...raft, ...windows, heartbeatMs, electionTimeoutMinMs, electionTimeoutMaxMs, lossyNetwork: false };
+}
+
 /** The common base of the fault-free scenarios that test behaviour under load. */
 function withoutFaults(plan: Plan): Plan {
   const { disk, network, servers } = plan;
-  const { heartbeatMs, electionTimeoutMaxMs, electionTimeoutMinMs } = defaultReplicaConfig;
-  // Only the timers and the windows return to their defaults. For other settings, bare servers and nodes have different
-  // defaults.
-  const { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes } = defaultReplicaConfig;
-  const windows = { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes };
   return {
     ...plan,
-    raft: { ...plan.raft, ...windows, heartbeatMs, electionTimeoutMinMs, electionTimeoutMaxMs, lossyNetwork: false },
+    raft: withDefaultPacing(plan.raft),
     kv: { maxRaftState: -1, maxSessions: 10_000, readMode: "barrier" },
     storage: { segmentBytes: 1024 * KB, recordBytes: 1024 * KB, diskFullRetryMs: 50 },
     disk: { ...disk, syncMs: [0.1, 1], slowRate: 0 },
@@ -276,16 +291,21 @@ const put = (client: number, i: number, key: string, bytes: number): Operation =
   pipelined: false,
 });
 
+/** 25 Mbit/s, in bytes a millisecond. */
+const FAST = 3125;
+
+/** A large value has 1 MB at the bandwidth `FAST`, and grows in proportion to the bandwidth. */
+const largeValueBytes = (bytesPerMs: number): number => (bytesPerMs / FAST) * 1024 * KB;
+
 /** More writes than the links, or the disks, can carry: many on slow ones, or a few large ones on fast ones. */
 function makeBusy(random: Random, plan: Plan): Plan {
   // With more servers, copying large values would make the run too expensive.
-  const isLarge = chance(forkRandom(random, "large"), 0.1) && plan.servers === 3;
+  const hasLargeValues = chance(forkRandom(random, "large"), 0.1) && plan.servers === 3;
   const chaosMs = random.int(4000, 6000);
-  const bytesPerMs = pick(random, isLarge ? [3125, 12_500] : [250, 500]);
-  const isDisk = random.next() < 0.3;
-  // A large value has 1 MB at 25 Mbit/s (3125 bytes a millisecond), and grows with the bandwidth.
-  const bytes = isLarge ? (bytesPerMs / 3125) * 1024 * KB : pick(random, [16, 32]) * KB;
-  const clientCount = isLarge ? 4 : pick(random, [4, 16, 32]);
+  const bytesPerMs = pick(random, hasLargeValues ? [FAST, 4 * FAST] : [250, 500]);
+  const isDiskBound = chance(random, 0.3);
+  const bytes = hasLargeValues ? largeValueBytes(bytesPerMs) : pick(random, [16, 32]) * KB;
+  const clientCount = hasLargeValues ? 4 : pick(random, [4, 16, 32]);
   // Together the clients try to write 1.5 times as much as the bandwidth can carry during the run.
   const putsPerClient = Math.ceil((1.5 * chaosMs * bytesPerMs) / bytes / clientCount);
 
@@ -295,7 +315,7 @@ function makeBusy(random: Random, plan: Plan): Plan {
     chaosMs,
     // Writes still in flight at the end do not count towards throughput, so the window must be small.
     raft: { ...faultless.raft, maxInflightBytes: 4 * bytes, maxAppendBytes: bytes },
-    ...(isDisk ? { disk: { ...faultless.disk, bytesPerMs } } : { network: { ...faultless.network, bytesPerMs } }),
+    ...(isDiskBound ? { disk: { ...faultless.disk, bytesPerMs } } : { network: { ...faultless.network, bytesPerMs } }),
     clients: Array.from({ length: clientCount }, (_, client) => ({
       operations: Array.from({ length: putsPerClient }, (_each, i) => put(client, i, `k${client}`, bytes)),
       untilMs: chaosMs,

@@ -5,7 +5,7 @@
 // publishes the new owner, and the source drops its copy.
 
 import { allOf, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
-import { fault } from "./faults.js";
+import { faultPlan } from "./faults.js";
 import { kinds, ms, type Of } from "./shape.js";
 
 /** A group's number: 0 is the plan's own cluster, and the others are `shards.groups` in order. */
@@ -55,7 +55,7 @@ const strike = allOf({
   side: oneOf(["source", "target"]),
   /** If true, the group's servers take a snapshot first. */
   snapshots: boolean,
-  fault,
+  fault: faultPlan,
 });
 export type Strike = Of<typeof strike>;
 

@@ -3,7 +3,7 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
 import { quietConditions } from "../../../sim/internal.js";
-import { generateFault, PASSING_FAULTS, FAULTS, type Fault, type FaultKind, type FaultContext } from "./faults.js";
+import { generateFault, TRANSIENT_FAULTS, FAULTS, type Fault, type FaultKind, type FaultContext } from "./faults.js";
 import { generateClient, MIXES } from "./load.js";
 import type { EngineName, Plan } from "./plan.js";
 import { shuffled } from "./random.js";
@@ -36,17 +36,17 @@ const LOAD = 100;
 export const NETWORK_FAULTS: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
 const LINKS: readonly FaultKind[] = ["partition", "isolateLeader", "cut", "flap"];
 const PROCESSES: readonly FaultKind[] = ["crashLeader", "crash", "pauseLeader", "pause", "hook"];
-const OTHERS = PASSING_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ...PROCESSES].includes(kind));
+const OTHERS = TRANSIENT_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ...PROCESSES].includes(kind));
 
 /**
  * Generates a plan for a live demo: steady load, and one fault at a time besides network conditions, with fault-free
  * periods in between. All servers are healed in the end.
  */
 export function generateShow(options: ShowOptions): Plan {
-  const { seed, spares, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
+  const { seed, spares, chaosMs, faults = TRANSIENT_FAULTS, engine = "raft" } = options;
   const servers = options.servers + (spares ?? 0);
   const root = new SeededRandom(seed);
-  const context = { servers: options.servers, chaosMs, leaseReads: false, spare: [] };
+  const context = { servers: options.servers, chaosMs, leaseReads: false, expendable: [] };
   const random = forkRandom(root, "faults");
   const queue = (kinds: readonly FaultKind[]): FaultKind[] => {
     const wanted = kinds.filter((kind) => faults.includes(kind));

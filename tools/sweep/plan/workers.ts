@@ -80,7 +80,7 @@ export type WatcherPlan = Of<typeof watcher>;
 
 /** The key prefixes of accounts and of expiring keys. */
 export const ACCOUNTS = "account/";
-export const PASSING = "passing/";
+export const EPHEMERAL_KEYS = "passing/";
 /** The prefix of keys that only one worker writes. */
 const OWN = "own/";
 
@@ -113,7 +113,7 @@ export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
     if (roll < 0.8) {
       const which = random.int(0, 2);
       const forMs = chance(random, 0.3) ? 0 : random.int(50, 1500);
-      if (roll < 0.7) return { kind: "expire", ...common, key: `${PASSING}${which}`, ttlMs: forMs };
+      if (roll < 0.7) return { kind: "expire", ...common, key: `${EPHEMERAL_KEYS}${which}`, ttlMs: forMs };
       const keys = Array.from({ length: which + 1 }, (_, i) => `${OWN}${who}/${i}`);
       return { kind: "attach", ...common, keys, ttlMs: 300 + forMs, holdMs: forMs };
     }
@@ -127,7 +127,7 @@ export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
 
 export function generateWatchers(random: Random, chaosMs: number): WatcherPlan[] {
   return Array.from({ length: random.int(1, 3) }, () => ({
-    prefix: pick(random, ["", "k", "k0", ACCOUNTS, PASSING, "locks/"]),
+    prefix: pick(random, ["", "k", "k0", ACCOUNTS, EPHEMERAL_KEYS, "locks/"]),
     isFromStart: chance(random, 0.5),
     hearsProgress: chance(random, 0.6),
     paceMs: pick(random, [0, 0, 5, 100]),

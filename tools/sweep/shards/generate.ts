@@ -2,11 +2,13 @@
 //
 // Group 0 keeps the shard map, and the other groups join, leave and exchange shards. Movers are the processes that copy
 // a shard, in parts. Strikes are faults that are aimed at a step of a move. A key's folder, such as "f0/", decides its
-// shard. Beside the ordinary clients there may be workers, whose tasks use locks, leases and transactions.
+// shard. Beside the ordinary clients there may be workers, whose tasks (`errands`) use locks, leases and transactions.
+//
+// A move's steps are: "recorded" in the map, each "part" copied, "frozen" at the source, and "installed" at the target.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { firstConfig, joinGroups, leaveGroups, moveShard } from "../../../shards/internal.js";
-import { generateFaults, type Fault } from "../plan/faults.js";
+import { generateFaults, isClockFault, type Fault } from "../plan/faults.js";
 import { generateCore, generateDisk, generateNetwork, generateRaft, generateStorage } from "../plan/generate.js";
 import { generateClient, MARK, MIXES, withRevisedKinds, type ClientPlan, type Operation } from "../plan/load.js";
 import { withPauses } from "../plan/pauses.js";
@@ -15,7 +17,7 @@ import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
 import { MOST_MS, RangeAt, type Range } from "../plan/shape.js";
 import { withSales } from "../plan/sales.js";
-import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
+import { ACCOUNTS, generateWatchers, generateWorkers, EPHEMERAL_KEYS } from "../plan/workers.js";
 import { groupName, MOVE_STEPS } from "../plan/shards.js";
 import type { MoverFault, MoverPlan, ShardChange, ShardsPlan, Strike } from "../plan/shards.js";
 
@@ -70,7 +72,7 @@ const LARGE_SHARE = 0.06;
 const BURST = 5;
 
 /** The choices that all groups of a run share. */
-interface Setting {
+interface RunTraits {
   readonly size: Size;
   readonly chaosMs: number;
   /**
@@ -101,7 +103,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const map = pick(shape, ["plain", "own", "own", "member"] as const);
   // "coordinated" adds workers and watchers to the clients. "full" gives the groups tiny size limits.
   const load = pick(shape, ["ordinary", "ordinary", "ordinary", "coordinated", "coordinated", "full"] as const);
-  const setting = {
+  const traits = {
     size,
     chaosMs,
     faultRate: pick(shape, [0, 0.05, 0.1, 0.1, 0.2, 0.5]),
@@ -112,7 +114,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
 
   const mayOwnShards = (number: number): boolean => number > 0 || map === "member";
   const groupOf = (number: number): GroupPlan =>
-    generateGroup(forkRandom(root, groupName(number)), setting, mayOwnShards(number));
+    generateGroup(forkRandom(root, groupName(number)), traits, mayOwnShards(number));
   const groups = Array.from({ length: otherGroupCount }, (_, i) => groupOf(i + 1));
   const candidates = [...Array(otherGroupCount + 1).keys()].filter(mayOwnShards);
   // One or two of the candidates own all shards at the start.
@@ -120,9 +122,9 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const firstOwners = order.slice(0, shape.int(1, 2));
 
   const folders = Array.from({ length: shape.int(1, 4) }, (_, i) => `f${i}/`);
-  const movers = forkRandom(root, "movers");
-  const changes = generateChanges(forkRandom(root, "changes"), setting, shardCount, candidates, firstOwners);
-  const clients = generateLoad(forkRandom(root, "load"), setting, folders);
+  const moverStream = forkRandom(root, "movers");
+  const changes = generateChanges(forkRandom(root, "changes"), traits, shardCount, candidates, firstOwners);
+  const clients = generateLoad(forkRandom(root, "load"), traits, folders);
   const plan: Plan = {
     seed,
     ...(engine !== "raft" && { engine }),
@@ -133,27 +135,30 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     upgrades: [],
     limits: { livenessMs: LIVENESS_MS, eventsPerSecond: 100_000 },
     clients: [...clients, generateBursts(forkRandom(root, "bursts"), clients.length, changes, folders)],
-    ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), setting, folders)),
+    ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), traits, folders)),
     shards: {
       count: shardCount,
       map,
       first: firstOwners,
       groups,
       changes,
-      movers: Array.from({ length: pick(movers, size.movers) }, () => generateMover(movers)),
+      movers: Array.from({ length: pick(moverStream, size.movers) }, () => generateMover(moverStream)),
       strikes: generateStrikes(forkRandom(root, "strikes")),
+      // The times at which a further client reads all shards.
       scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
+      // How long a write waits for the reply of a group that has left.
       inDoubtMs: pick(shape, [0, 0, 300, 2000]),
       ...generateDisasters(forkRandom(root, "disasters"), otherGroupCount, chaosMs),
     },
   };
-  // Some plans also get transactions that increment counters ("sales"), and pauses within entries.
+  // Some plans also get transactions that increment counters ("sales"), or servers that pause midway through
+  // applying a log entry.
   return withPauses(withSales(root, plan));
 }
 
-function generateGroup(random: Random, setting: Setting, holdsShards: boolean): GroupPlan {
-  const { chaosMs, faultRate, hasClockFaults, hasLimits, historyBytes } = setting;
-  const servers = pick(random, holdsShards ? setting.size.servers : setting.size.mapServers);
+function generateGroup(random: Random, traits: RunTraits, holdsShards: boolean): GroupPlan {
+  const { chaosMs, faultRate, hasClockFaults, hasLimits, historyBytes } = traits;
+  const servers = pick(random, holdsShards ? traits.size.servers : traits.size.mapServers);
   // The snapshots of a group with shards take kilobytes, which would need hundreds of the ordinary sweep's tiny chunks.
   const raft = { ...generateRaft(forkRandom(random, "raft")), snapshotChunkBytes: pick(random, [300, 64 << 10]) };
   const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum && raft.preVote);
@@ -176,7 +181,7 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   const allFaults = generateFaults(forkRandom(random, "faults"), faultContextOf({ servers, chaosMs, raft, core }));
   const faults = allFaults
     .filter(() => chance(random, faultRate))
-    .filter(({ kind }) => hasClockFaults || (kind !== "clockRate" && kind !== "clockJump"));
+    .filter((fault) => hasClockFaults || !isClockFault(fault));
   const network = generateNetwork(forkRandom(random, "network"));
   return {
     servers,
@@ -196,7 +201,7 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
 }
 
 /** Generates the ordinary sweep's clients, with their keys spread over the folders. */
-function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
+function generateLoad(random: Random, { chaosMs, size }: RunTraits, folders: readonly string[]): ClientPlan[] {
   const count = pick(random, [1, 2, 2]);
   const settings = {
     chaosMs,
@@ -269,17 +274,16 @@ function generateBursts(
 /** Generates the ordinary sweep's workers and watchers, with prefixes that stay within one folder. */
 function generateCoordination(
   random: Random,
-  { chaosMs, size }: Setting,
+  { chaosMs, size }: RunTraits,
   folders: readonly string[],
 ): Pick<Plan, "workers" | "watchers"> {
-  const prefixes = [...folders, ...folders, ACCOUNTS, PASSING, "locks/l1/"];
+  const prefixes = [...folders, ...folders, ACCOUNTS, EPHEMERAL_KEYS, "locks/l1/"];
   return {
     workers: generateWorkers(random, chaosMs)
       .slice(0, size.workers)
-      .map(({ rate, errands: tasks }) => ({
+      .map(({ rate, errands }) => ({
         rate,
-        // A plan stores a worker's tasks under this name.
-        errands: tasks
+        errands: errands
           .slice(0, size.tasks)
           .map((task) => (task.kind === "list" ? { ...task, prefix: pick(random, prefixes) } : task)),
       })),
@@ -297,7 +301,7 @@ type Config = ReturnType<typeof firstConfig>;
  */
 function generateChanges(
   random: Random,
-  { chaosMs, size }: Setting,
+  { chaosMs, size }: RunTraits,
   shardCount: number,
   candidates: readonly number[],
   firstOwners: readonly number[],
@@ -332,13 +336,16 @@ function generateChange(
 ): ShardChange {
   const joined = candidates.filter((number) => config.groups.some(({ name }) => name === groupName(number)));
   const absent = candidates.filter((number) => !joined.includes(number));
+
+  // One roll selects a join (20%), a leave (30%), a move back (25%) or any move (25%). If a join or a move back is
+  // impossible, the next kind is taken. While only one group has joined, only a join is possible.
   const roll = random.next();
   if (joined.length === 1 || (absent.length > 0 && roll < 0.2)) {
     return { type: "join", atMs, group: pick(random, absent) };
   }
   if (roll < 0.5) return { type: "leave", atMs, group: pick(random, joined), switchesOff: chance(random, 0.6) };
 
-  // Half of the moves try to return a shard to the group that the last change took it from.
+  // A move back returns a shard to the group that the last change took it from.
   if (roll < 0.75) {
     for (const [shard, formerOwner] of previous.shards.entries()) {
       const targets = joined.filter((number) => groupName(number) === formerOwner);
@@ -367,32 +374,42 @@ function configGroupOf(number: number): { name: string; servers: string[] } {
   return { name: groupName(number), servers: [groupName(number)] };
 }
 
+/** Generates a fault that hits a mover the `nth` time that it reaches a step of a move, or sends a request. */
+function generateMoverFault(random: Random): MoverFault {
+  const kind = pick(random, ["dies", "dies", "dies", "sleeps", "sleeps", "cutOff"] as const);
+  const trigger = chance(random, 0.5)
+    ? { at: pick(random, MOVE_STEPS), nth: random.int(1, 2) }
+    : { at: pick(random, ["request", "inFlight"] as const), nth: random.int(1, 30) };
+  const longestMs = kind === "dies" ? 200 : 1000;
+  return { kind, ...trigger, forMs: random.int(0, longestMs) };
+}
+
 function generateMover(random: Random): MoverPlan {
-  const generateFault = (): MoverFault => {
-    const kind = pick(random, ["dies", "dies", "dies", "sleeps", "sleeps", "cutOff"] as const);
-    const isAtStep = chance(random, 0.5);
-    const at = pick(random, isAtStep ? MOVE_STEPS : (["request", "inFlight"] as const));
-    return { kind, at, nth: random.int(1, isAtStep ? 2 : 30), forMs: random.int(0, kind === "dies" ? 200 : 1000) };
-  };
+  const generateFault = (): MoverFault => generateMoverFault(random);
   return { isBackground: chance(random, 0.7), faults: Array.from({ length: random.int(0, 5) }, generateFault) };
+}
+
+function generateStrikeFault(random: Random): Fault {
+  const times = { atMs: pick(random, [0, 0, 5, 30]), forMs: random.int(0, 600) };
+  const power = chance(random, 0.5);
+  return pick<Fault>(random, [
+    { kind: "crashLeader", ...times, power },
+    { kind: "crash", ...times, servers: [0, 1, 2, 3, 4], power },
+    { kind: "isolateLeader", ...times, way: "both", clients: [] },
+    { kind: "pauseLeader", ...times },
+    { kind: "transfer", ...times, forMs: 0, server: null },
+    { kind: "loss", ...times, rate: 0.5 },
+  ]);
 }
 
 function generateStrikes(random: Random): Strike[] {
   return Array.from({ length: random.int(0, 4) }, (): Strike => {
     const at = pick(random, ["recorded", "recorded", "frozen", "part", "part", "part", "installed"] as const);
-    const times = { atMs: pick(random, [0, 0, 5, 30]), forMs: random.int(0, 600) };
-    const power = chance(random, 0.5);
-    const fault = pick<Fault>(random, [
-      { kind: "crashLeader", ...times, power },
-      { kind: "crash", ...times, servers: [0, 1, 2, 3, 4], power },
-      { kind: "isolateLeader", ...times, way: "both", clients: [] },
-      { kind: "pauseLeader", ...times },
-      { kind: "transfer", ...times, forMs: 0, server: null },
-      { kind: "loss", ...times, rate: 0.5 },
-    ]);
-    // Late replies before the freeze leave writes in doubt at the old owner.
-    const late = { kind: "late", atMs: 0, forMs: 100, rate: 0.3, ms: [200, 1000] } as const;
+    const fault = generateStrikeFault(random);
     if (at === "recorded") {
+      // At this first step, two strikes in three delay the source's messages instead. Late replies before the freeze
+      // leave writes in doubt.
+      const late = { kind: "late", atMs: 0, forMs: 100, rate: 0.3, ms: [200, 1000] } as const;
       return { at, nth: random.int(1, 3), side: "source", snapshots: false, fault: pick(random, [late, late, fault]) };
     }
     const side = pick(random, ["source", "target"] as const);
@@ -401,9 +418,12 @@ function generateStrikes(random: Random): Strike[] {
 }
 
 /**
- * Generates three rarer hardships. `holds` keep a group at cluster version 2, so that it moves shards as release 0.2.0
- * does. `damages` flip bits in parts of a copy. A `destruction` is the permanent loss of a move's target; with `waits`,
- * the operator removes that group only after the movers have cancelled its moves.
+ * Generates the rarer hardships:
+ *
+ * - `holds` keep a group at cluster version 2, at which a shard is frozen during its whole copy.
+ * - `damages` flip bits in parts of a copy.
+ * - A `destruction` is the permanent loss of a move's target. With `waits`, the operator removes that group only after
+ *   the movers have cancelled its moves.
  */
 function generateDisasters(
   random: Random,

@@ -77,7 +77,7 @@ export class ShardOperator {
       store.setOff(change.group, false);
       this.#config = joinGroups(config, [groupOf(change.group)]);
     } else if (change.type === "leave") {
-      store.hasLeft = true;
+      store.hasRemovalBegun = true;
       // Group 0 holds the map, so it stays on.
       if (change.switchesOff === true && change.group > 0) this.#leaving.add(change.group);
       this.#config = leaveGroups(config, [name]);
@@ -139,12 +139,12 @@ export class ShardOperator {
       const where = `${oracle.describe(shard)}${problem === null ? "" : `; ${problem}`}`;
       if (target !== null) return `shard ${shard} has not reached ${target.name}; ${where}`;
       for (const [number, { name }] of groups.entries()) {
-        const copy = oracle.copiesOf(number).get(shard);
+        const slot = oracle.slotsOf(number).get(shard);
         if (name === owner?.name) {
-          if (copy?.state !== "serving" || copy.epoch !== epoch) {
+          if (slot?.state !== "serving" || slot.epoch !== epoch) {
             return `the map has shard ${shard} in ${name} at epoch ${epoch}, but ${where}`;
           }
-        } else if (members.has(name) && copy !== undefined && copy.state !== "gone") {
+        } else if (members.has(name) && slot !== undefined && slot.state !== "gone") {
           return `${name} still holds shard ${shard}; ${where}`;
         }
       }

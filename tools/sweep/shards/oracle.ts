@@ -11,8 +11,8 @@
 // A shard's epoch is 1 at its first owner, and rises with each move, even a cancelled one.
 //
 // The oracle checks committed state. A group's committed state is that of the first replica to apply each entry, and
-// the engine's oracle proves that such an entry is durable on a majority. This oracle follows each command of those
-// entries, so it needs no scan. Every other replica must reach the same slots at the same index, whether by applying
+// the engine's oracle proves that such an entry is durable on a majority. This oracle updates its records after each
+// command of those entries. Every other replica must reach the same slots at the same index, whether by applying
 // entries, by installing a snapshot or by restarting. So an invariant of the committed state also holds for whichever
 // replica leads next.
 
@@ -52,8 +52,8 @@ export interface OracleContext extends ModelContext {
 /** The epoch at which a shard is created. A shard reaches a group at any later epoch by a move. */
 const FIRST_EPOCH = 1;
 
-/** A shard's committed state in one group. */
-export interface Copy {
+/** The oracle's record of a slot. */
+export interface CommittedSlot {
   readonly epoch: number;
   readonly state: ShardState;
   /** The parts of the current attempt that have been committed. */
@@ -63,14 +63,15 @@ export interface Copy {
 
 /** The committed state of one group. */
 class Ledger {
-  readonly copies = new Map<number, Copy>();
+  readonly slots = new Map<number, CommittedSlot>();
   /** A summary of all slots after each entry. */
   readonly summaries = new Map<number, string>();
   /**
-   * How many bytes of earlier revisions the first replica kept of each frozen shard, by shard and epoch. Other replicas
-   * may keep more or fewer, and then it becomes "differed", so that this is counted once.
+   * How many bytes of earlier revisions the first replica kept of each frozen shard, by shard and epoch.
    */
-  readonly histories = new Map<string, number | "differed">();
+  readonly historyBytes = new Map<string, number>();
+  /** The keys of `historyBytes` for which another replica has kept more or fewer. That is legal, but rare. */
+  readonly differingHistories = new Set<string>();
   lastApplied = 0;
   /** How many commands of the next entry the furthest replica has executed. */
   commands = 0;
@@ -82,6 +83,7 @@ export class ShardOracle {
   readonly models: readonly ShardModel[];
   readonly #groups: readonly Ledger[];
   readonly #context: OracleContext;
+  /** Follows what the shard map has decided about each move: to publish it, or to cancel it. */
   readonly #decisions: Decisions;
   /**
    * The commands that the state machine has executed for the current entry. The entry's other commands were answered by
@@ -98,8 +100,8 @@ export class ShardOracle {
     this.#decisions = new Decisions((message) => context.fail("shardDecision", message));
   }
 
-  copiesOf(group: number): ReadonlyMap<number, Copy> {
-    return this.#ledger(group).copies;
+  slotsOf(group: number): ReadonlyMap<number, CommittedSlot> {
+    return this.#ledger(group).slots;
   }
 
   /** Records that a group is switched off or on. A group that is off holds no shard that counts. */
@@ -109,10 +111,10 @@ export class ShardOracle {
   }
 
   /**
-   * Whether a replica is the first to execute the `count`th command of an entry. An entry is applied in slices, so
-   * replicas may overtake each other within it.
+   * Records that a replica has executed the `count`th command of an entry, and returns whether it is the first to do
+   * so. An entry is applied in slices, so replicas may overtake each other within it.
    */
-  isFirst(group: number, index: number, count: number): boolean {
+  claimCommand(group: number, index: number, count: number): boolean {
     const ledger = this.#ledger(group);
     if (index <= ledger.lastApplied || count <= ledger.commands) return false;
     ledger.commands = count;
@@ -120,9 +122,8 @@ export class ShardOracle {
   }
 
   /** Follows one command of the map's group, when the first replica has executed it. */
-  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { rules }: ApplyContext): void {
-    // `rules` is the cluster version in force.
-    this.#decisions.onCommand(store, op, rules);
+  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { rules: clusterVersion }: ApplyContext): void {
+    this.#decisions.onCommand(store, op, clusterVersion);
   }
 
   /** Follows one command, when the first replica has executed it. */
@@ -132,13 +133,8 @@ export class ShardOracle {
       this.#onWrite(group, store, op, context, result);
     }
     if (op[0] === ShardKind.install) {
-      this.#onPart(
-        group,
-        op[InstallAt.shard],
-        op[InstallAt.epoch],
-        op[InstallAt.offset] + op[InstallAt.bytes].length,
-        result,
-      );
+      const end = op[InstallAt.offset] + op[InstallAt.bytes].length;
+      this.#onPart(group, op[InstallAt.shard], op[InstallAt.epoch], end, result);
     }
     this.#followSlots(group, store);
   }
@@ -175,7 +171,7 @@ export class ShardOracle {
   }
 
   onLeader(group: number): void {
-    for (const [shard, { state, epoch }] of this.copiesOf(group)) {
+    for (const [shard, { state, epoch }] of this.slotsOf(group)) {
       if (state === "arriving") this.#context.mark("targetLeaderChanged");
       if (state !== "gone" && this.#groupWith(shard, epoch + 1, "arriving") >= 0) {
         this.#context.mark("sourceLeaderChanged");
@@ -192,9 +188,11 @@ export class ShardOracle {
     context: ApplyContext,
     result: unknown,
   ): void {
-    const copy = this.copiesOf(group).get(shard);
-    const isServing = copy?.state === "serving" && copy.epoch === epoch;
+    const slot = this.slotsOf(group).get(shard);
+    const isServing = slot?.state === "serving" && slot.epoch === epoch;
     const name = groupName(group);
+    // A group that does not serve the shard answers with an `Outcome`, which is a string. A write's result never is
+    // one.
     const isRefused = typeof result === "string";
     if (isServing && isRefused) {
       return this.#failOwner(shard, `${name} answers "${result}" to a write at epoch ${epoch}`);
@@ -219,29 +217,34 @@ export class ShardOracle {
     }
   }
 
-  /** Follows the install of a part that ends at the offset `end`. A result equal to `end` asks for the next part. */
+  /**
+   * Follows the install of a part that ends at the offset `end`. `result` is an `Outcome`, or the next offset wanted.
+   */
   #onPart(group: number, shard: number, epoch: number, end: number, result: unknown): void {
-    const copy = this.copiesOf(group).get(shard);
-    if (result === Outcome.superseded) {
-      this.#context.mark("attemptSuperseded");
-    } else if (result === Outcome.damaged) {
-      if (!this.#context.hasDamagedParts()) {
-        this.#failOwner(shard, `${groupName(group)} has received parts that are no snapshot`);
-      }
-    } else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving") {
-      this.#context.mark("lateInstall");
-    } else if (result === end && epoch > FIRST_EPOCH) {
-      if (copy?.state === "arriving") copy.parts++;
+    const slot = this.slotsOf(group).get(shard);
+    if (result === Outcome.superseded) return this.#context.mark("attemptSuperseded");
+    if (result === Outcome.damaged) {
+      // Joined together, the parts must be a valid snapshot of the shard, unless the run has flipped a bit in them.
+      if (this.#context.hasDamagedParts()) return;
+      return this.#failOwner(shard, `${groupName(group)} has received parts that are no snapshot`);
+    }
+
+    const isCopyOver = slot !== undefined && slot.epoch >= epoch && slot.state !== "arriving";
+    if (isCopyOver) return this.#context.mark("lateInstall");
+
+    const wantsNextPart = result === end;
+    if (wantsNextPart && epoch > FIRST_EPOCH) {
+      if (slot?.state === "arriving") slot.parts++;
       this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "serving", "frozen"), group);
     }
   }
 
   /** Records the slots that a command has changed, and checks their shards. */
-  #followSlots(group: number, { slots }: GroupStore): void {
-    const { copies } = this.#ledger(group);
+  #followSlots(group: number, store: GroupStore): void {
+    const { slots } = this.#ledger(group);
     for (const shard of this.models.keys()) {
-      const before = copies.get(shard);
-      const slot = slots.get(shard);
+      const before = slots.get(shard);
+      const slot = store.slots.get(shard);
       if (slot === undefined) {
         if (before === undefined) continue;
         return this.#failOwner(shard, `${groupName(group)} has forgotten its epoch`);
@@ -252,16 +255,21 @@ export class ShardOracle {
       const isUnchanged = before?.epoch === epoch && before.state === state && before.attempt === attempt;
       if (isUnchanged) continue;
 
-      const copy = { epoch, state, attempt, parts: 1 };
-      copies.set(shard, copy);
-      this.#onTransition(group, shard, before, copy);
+      const after = { epoch, state, attempt, parts: 1 };
+      slots.set(shard, after);
+      this.#onTransition(group, shard, before, after);
       if (state === "serving") this.#onServing(group, shard, before, epoch, slot.store as KvStore);
       this.#checkOwner(shard);
     }
   }
 
   /** Reports a slot's new state to the run's log, to its coverage, and to the faults that wait for a step of a move. */
-  #onTransition(group: number, shard: number, before: Copy | undefined, { epoch, state, attempt }: Copy): void {
+  #onTransition(
+    group: number,
+    shard: number,
+    before: CommittedSlot | undefined,
+    { epoch, state, attempt }: CommittedSlot,
+  ): void {
     const context = this.#context;
     const attemptText = attempt > 0 ? `, attempt ${attempt}` : "";
     context.note(`shard ${shard} is ${state} in ${groupName(group)} at epoch ${epoch}${attemptText}`);
@@ -270,16 +278,16 @@ export class ShardOracle {
     if (state === "gone" && before?.state === "installed") context.mark("installedDropped");
 
     // A new owner may skip "installed", and serve the shard as soon as its copy is whole.
-    const isNewOwner = state === "serving" && !this.#isCurrent(shard, before);
+    const isNewOwner = state === "serving" && !this.#wasOwner(shard, before);
     const hasBecomeWhole = before?.state !== "installed" && (state === "installed" || isNewOwner);
     if (hasBecomeWhole && epoch > FIRST_EPOCH) this.#onInstalled(group, shard, epoch, before);
   }
 
   /** Checks a group that begins to serve a shard: its new owner, or the old one after a cancelled move. */
-  #onServing(group: number, shard: number, before: Copy | undefined, epoch: number, store: KvStore): void {
+  #onServing(group: number, shard: number, before: CommittedSlot | undefined, epoch: number, store: KvStore): void {
     const name = groupName(group);
     const model = this.models[shard] as ShardModel;
-    const isResumed = this.#isCurrent(shard, before);
+    const isResumed = this.#wasOwner(shard, before);
     // A move's target gets the next epoch. If the move is cancelled, the old owner resumes above that one.
     const expectedEpoch = isResumed ? resumedEpoch(model.epoch) : model.epoch + 1;
     if (epoch !== expectedEpoch) {
@@ -287,20 +295,20 @@ export class ShardOracle {
     }
 
     this.#decisions.onServing(name, shard, model.epoch, isResumed);
-    model.onInstalled(name, epoch, store);
+    model.onServing(name, epoch, store);
     if (isResumed) {
-      this.#onResumed(before as Copy);
+      this.#onResumed(before as CommittedSlot);
     } else if (epoch > FIRST_EPOCH) {
       this.#onMoved(group, shard, epoch, before);
     }
   }
 
-  /** Whether a copy has the epoch at which the shard was last served, so that its group is the owner. */
-  #isCurrent(shard: number, copy: Copy | undefined): boolean {
-    return copy?.epoch === (this.models[shard] as ShardModel).epoch;
+  /** Whether the slot's group was the last to serve the shard, which shows in the slot's epoch. */
+  #wasOwner(shard: number, slot: CommittedSlot | undefined): boolean {
+    return slot?.epoch === (this.models[shard] as ShardModel).epoch;
   }
 
-  #onMoved(group: number, shard: number, epoch: number, before: Copy | undefined): void {
+  #onMoved(group: number, shard: number, epoch: number, before: CommittedSlot | undefined): void {
     const context = this.#context;
     const source = this.#groupWith(shard, epoch - 1, "frozen");
     context.mark("shardMoved");
@@ -310,12 +318,12 @@ export class ShardOracle {
     this.#formerOwners.add(`${shard} ${source}`);
   }
 
-  #onInstalled(group: number, shard: number, epoch: number, before: Copy | undefined): void {
+  #onInstalled(group: number, shard: number, epoch: number, before: CommittedSlot | undefined): void {
     if (before?.state === "arriving" && before.parts >= 3) this.#context.mark("manyParts");
     this.#context.onStep("installed", this.#groupWith(shard, epoch - 1, "frozen"), group);
   }
 
-  #onResumed(before: Copy): void {
+  #onResumed(before: CommittedSlot): void {
     this.#context.mark("moveCancelled");
     if (before.state === "frozen") this.#context.mark("frozenResumed");
   }
@@ -331,11 +339,11 @@ export class ShardOracle {
   /** At most one group may serve a shard, and a running group must have all of it at its current epoch. */
   #checkOwner(shard: number): void {
     const { epoch } = this.models[shard] as ShardModel;
-    const serving = this.#groups.filter(({ copies }) => copies.get(shard)?.state === "serving");
+    const serving = this.#groups.filter(({ slots }) => slots.get(shard)?.state === "serving");
     if (serving.length > 1) return this.#failOwner(shard, `${serving.length} groups serve it`);
-    const isWhole = this.#groups.some(({ copies, isOff }) => {
-      const copy = copies.get(shard);
-      return !isOff && copy?.epoch === epoch && (copy.state === "serving" || copy.state === "frozen");
+    const isWhole = this.#groups.some(({ slots, isOff }) => {
+      const slot = slots.get(shard);
+      return !isOff && slot?.epoch === epoch && (slot.state === "serving" || slot.state === "frozen");
     });
     if (epoch > 0 && !isWhole) this.#failOwner(shard, `no running group has it whole at epoch ${epoch}`);
   }
@@ -354,18 +362,18 @@ export class ShardOracle {
 
   /** Lists a shard's committed state in each group. */
   describe(shard: number): string {
-    const places = this.#groups.flatMap(({ copies, isOff }, group) => {
-      const copy = copies.get(shard);
-      return copy ? `${copy.state} in ${groupName(group)}${isOff ? " (off)" : ""} at epoch ${copy.epoch}` : [];
+    const places = this.#groups.flatMap(({ slots, isOff }, group) => {
+      const slot = slots.get(shard);
+      return slot ? `${slot.state} in ${groupName(group)}${isOff ? " (off)" : ""} at epoch ${slot.epoch}` : [];
     });
     return `it is ${places.join(", ") || "in no group"}`;
   }
 
   /** Returns the number of the group that has the shard in one of these states, or -1. */
   #groupWith(shard: number, epoch: number, ...states: ShardState[]): number {
-    return this.#groups.findIndex(({ copies }) => {
-      const copy = copies.get(shard);
-      return copy?.epoch === epoch && states.includes(copy.state);
+    return this.#groups.findIndex(({ slots }) => {
+      const slot = slots.get(shard);
+      return slot?.epoch === epoch && states.includes(slot.state);
     });
   }
 
@@ -377,7 +385,8 @@ export class ShardOracle {
 
   /** Marks a retried write that gets its first result from the session, although the shard no longer serves here. */
   #markRetries(ledger: Ledger, entry: Entry<unknown>, results: Results): void {
-    // An entry is one client's batch of commands, or a bundle of several batches.
+    // An entry is one client's batch of commands, or a bundle of several batches. A batch's own `slots` are its
+    // commands.
     for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {
       const batchResults = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;
       const commands = batch[BatchAt.slots];
@@ -387,30 +396,30 @@ export class ShardOracle {
     }
   }
 
-  #isRetryAfterFreeze({ copies }: Ledger, op: ShardCommand | null, result: unknown): boolean {
+  #isRetryAfterFreeze({ slots }: Ledger, op: ShardCommand | null, result: unknown): boolean {
     const isDataWrite = op?.[0] === ShardKind.routed && op[RoutedAt.shard] !== MAP_SHARD;
     if (!isDataWrite) return false;
     const isAnsweredBySession = !this.#executed.has(op) && result !== null;
     if (!isAnsweredBySession) return false;
 
-    const copy = copies.get(op[RoutedAt.shard]);
-    const isStillServing = copy?.state === "serving" && copy.epoch === op[RoutedAt.epoch];
+    const slot = slots.get(op[RoutedAt.shard]);
+    const isStillServing = slot?.state === "serving" && slot.epoch === op[RoutedAt.epoch];
     if (isStillServing) return false;
     const wasRefused = result instanceof Uint8Array && decode(result) === Outcome.moved;
     return !wasRefused;
   }
 
-  #markHistories({ histories }: Ledger, { slots }: GroupStore): void {
+  #markHistories({ historyBytes, differingHistories }: Ledger, { slots }: GroupStore): void {
     for (const [shard, { epoch, state, store }] of slots) {
       if (state !== "frozen") continue;
       const key = `${shard} ${epoch}`;
       const bytes = store?.historyBytes ?? 0;
-      const first = histories.get(key);
+      const first = historyBytes.get(key);
       if (first === undefined) {
-        histories.set(key, bytes);
-      } else if (first !== "differed" && first !== bytes) {
+        historyBytes.set(key, bytes);
+      } else if (first !== bytes && !differingHistories.has(key)) {
         this.#context.mark("historyDiffered");
-        histories.set(key, "differed");
+        differingHistories.add(key);
       }
     }
   }

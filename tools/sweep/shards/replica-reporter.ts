@@ -7,7 +7,8 @@ import { stepsOfEntry, type ApplyContext, type LogPosition, type Replicated } fr
 import type { Results, Sessions } from "../../../service/internal.js";
 import { isShardCall, type GroupStore, type ShardCommand, type ShardServer } from "../../../shards/internal.js";
 import type { KvEntry } from "../../../sim/internal.js";
-import type { KvMachine, WatchedState } from "../cluster/machine.js";
+import type { WatchedState } from "../cluster/instrumentation.js";
+import type { KvMachine } from "../cluster/machine.js";
 import type { ShardOracle } from "./oracle.js";
 
 /** Pass `wrap` to the server as it starts, and then call `attach` with the started server. */
@@ -89,7 +90,7 @@ export class ReplicaReporter {
   #onExecuted(store: GroupStore, op: WriteOp | ShardCommand, context: ApplyContext, result: unknown): void {
     if (this.#hasCrashed) return;
     this.#commands++;
-    const isFirst = this.#oracle.isFirst(this.#group, context.index, this.#commands);
+    const isFirst = this.#oracle.claimCommand(this.#group, context.index, this.#commands);
     if (!isFirst) return;
     if (this.#group === 0) this.#oracle.onMapWrite(store, op, context);
     if (isShardCall(op)) this.#oracle.onCommand(this.#group, store, op, context, result);

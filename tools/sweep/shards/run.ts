@@ -10,7 +10,7 @@ import type { Invariant } from "../invariant-list.js";
 import { violationOf, type Outcome, type Violation } from "../outcome.js";
 import type { Operation } from "../plan/load.js";
 import type { GroupPlan, Plan } from "../plan/plan.js";
-import { hasCoordination, scaleClientCount } from "../plan/scale.js";
+import { hasFurtherClients, scaleClientCount } from "../plan/scale.js";
 import { valueOf } from "../values.js";
 import { Coordination, type Models } from "../workload/coordination.js";
 import { Load } from "../workload/load.js";
@@ -30,7 +30,7 @@ const ENOUGH_HISTORY_BYTES = 1 << 20;
 /** In a sharded store, the clients' checks of watches, tokens and leases report the invariants of moves. */
 const RULES: Readonly<Partial<Record<Invariant, Invariant>>> = {
   watchWhole: "shardWatch",
-  watchOldest: "shardWatch",
+  needlessCompaction: "shardWatch",
   lockTokens: "shardRevisions",
   leaseTime: "shardLease",
   lockHolders: "shardLease",
@@ -81,7 +81,7 @@ export class ShardedRun {
     let host = clients.length + 1 + workers.length + watchers.length + scaleClientCount(this.#plan);
     const operator = new ShardOperator(store, host++);
     const movers = this.#shards.movers.map((plan, i) => new MoverProcess(store, i, host++, plan));
-    const coordination = hasCoordination(this.#plan)
+    const coordination = hasFurtherClients(this.#plan)
       ? new Coordination(store.home, load.hurried, this.#models(store))
       : null;
     for (const { sim } of store.groups) for (const machine of sim.cluster.machines) machine.start();
@@ -143,7 +143,7 @@ export class ShardedRun {
   }
 
   #tooLate({ groups, home }: ShardedStore, load: Load, late: string, missing: string | null | undefined): void {
-    const [waiting] = load.open.values();
+    const [waiting] = load.inFlight.values();
     const call = waiting && `client ${waiting.client} waits for ${waiting.operation.kind} ${waiting.operation.key}`;
     const behind = groups.find((group) => !isSettled(group));
     if ((missing ?? call) === undefined && behind !== undefined) {

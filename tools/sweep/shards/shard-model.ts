@@ -72,7 +72,7 @@ export class ShardModel implements StoreModel {
   }
 
   /** Checks the copy with which `group` begins to serve the shard. */
-  onInstalled(group: string, epoch: number, real: KvStore): void {
+  onServing(group: string, epoch: number, real: KvStore): void {
     const { store } = this;
     this.epoch = epoch;
     this.#compare(group, real, [...store.items.keys(), ...Array.from(real.entries(), ({ key }) => key)]);

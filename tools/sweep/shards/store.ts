@@ -36,6 +36,7 @@ export interface Group {
   readonly sim: SimulatedCluster;
   readonly nemesis: Nemesis;
   readonly coverage: Coverage;
+  /** Records when a server's clock ran fast, which excuses a lease that expires early. */
   readonly clocks: FastClocks;
   isOff: boolean;
 }
@@ -57,7 +58,7 @@ export class ShardedStore {
   readonly oracle: ShardOracle;
   readonly values: Values;
   /** Whether the operator has begun to remove a group. */
-  hasLeft = false;
+  hasRemovalBegun = false;
   /** The group that was destroyed as the target of a move, until the operator has dealt with it. */
   destroyed: number | undefined;
   #isCalm = false;
@@ -69,14 +70,9 @@ export class ShardedStore {
   constructor(wholePlan: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
     this.plan = plan;
     this.values = new Values(wholePlan.clients);
-    this.groups = [wholePlan, ...plan.groups].map((group, number) =>
-      this.#makeGroup(
-        number,
-        number === 0 ? wholePlan : { ...wholePlan, ...group, interventions: [] },
-        runtime,
-        options,
-      ),
-    );
+    // Each further group overrides the settings and faults of the whole plan. A user's interventions are for group 0.
+    const furtherPlans = plan.groups.map((group): Plan => ({ ...wholePlan, ...group, interventions: [] }));
+    this.groups = [wholePlan, ...furtherPlans].map((each, number) => this.#makeGroup(number, each, runtime, options));
     this.home = this.group(0).sim;
     this.#bitFlipper = new BitFlipper(plan.damages ?? [], forkRandom(runtime.random, "damage"), () =>
       this.mark("partDamaged"),
@@ -125,9 +121,11 @@ export class ShardedStore {
     for (const { nemesis, sim } of this.groups) {
       nemesis.stop();
       if (sim.plan.kv.limits !== undefined) {
-        for (const machine of sim.cluster.machines) machine.crash(false, "new limits");
+        const losesPower = false;
+        for (const machine of sim.cluster.machines) machine.crash(losesPower, "new limits");
       }
-      sim.settle(sim.core);
+      // This also starts the servers again.
+      sim.heal(sim.core);
     }
   }
 
@@ -154,9 +152,10 @@ export class ShardedStore {
   /** Returns the options of a controller or a router, for the current boot of a client. */
   optionsOf(client: number, runtime: Runtime, tap?: Tap): ShardOptions {
     const { boot } = this.home.cluster.client(client);
-    const endsOf = (group: number): ClientEnd[] => this.#endsOf(group, client, boot, tap);
-    const map = (this.plan.map === "plain" ? makeClerk : makeMapClerk)(endsOf(0), { runtime });
-    return { runtime, map, endsOf: ({ name }) => endsOf(this.numberOf(name)), inDoubtMs: this.plan.inDoubtMs };
+    const connect = (group: number): ClientEnd[] => this.#connect(group, client, boot, tap);
+    const mapEnds = connect(0);
+    const map = this.plan.map === "plain" ? makeClerk(mapEnds, { runtime }) : makeMapClerk(mapEnds, { runtime });
+    return { runtime, map, endsOf: ({ name }) => connect(this.numberOf(name)), inDoubtMs: this.plan.inDoubtMs };
   }
 
   /**
@@ -166,10 +165,16 @@ export class ShardedStore {
   #makeClerks(client: number, runtime: Runtime): ClerkMaker {
     const options = this.optionsOf(client, runtime);
     const servers = this.plan.map === "plain" ? [] : this.home.cluster.clientEnds(client);
-    return new Clerks(servers, { runtime }, () => makeRouter(options, () => options.map.close()));
+    // The router is the only user of the map's clerk, so it closes that when it is closed itself.
+    const closeMap = () => options.map.close();
+    return new Clerks(servers, { runtime }, () => makeRouter(options, closeMap));
   }
 
-  #endsOf(group: number, client: number, boot: number, tap: Tap = (send) => send()): ClientEnd[] {
+  /**
+   * Returns a client's ends to the servers of a group. A request passes the `tap`, and then the bit flipper, which may
+   * damage a part of a shard in it or in its reply.
+   */
+  #connect(group: number, client: number, boot: number, tap: Tap = (send) => send()): ClientEnd[] {
     const process = this.home.cluster.client(client);
     // A reply reaches only the run of the process (the boot) that asked. While the process is paused, its `gate` holds
     // the reply back.
@@ -186,7 +191,6 @@ export class ShardedStore {
       call: (method, args, hint) =>
         new Promise((resolve, reject) => {
           if (process.boot !== boot) return;
-          // The bit flipper may damage a part of a shard, in the request or in its reply.
           const send = () => this.#bitFlipper.call(args, (sent) => end.call(method, sent, hint));
           tap(send).then(
             (reply) => deliver(() => resolve(reply as never)),
@@ -206,7 +210,7 @@ export class ShardedStore {
   /** Returns whether this run gives a reason for a client's error, which is then no violation. */
   #explains(error: unknown): boolean {
     if (error instanceof StoreFullError || error instanceof ValueTooLargeError) return this.hasLimits;
-    if (!(error instanceof GroupLeftError && this.hasLeft)) return false;
+    if (!(error instanceof GroupLeftError && this.hasRemovalBegun)) return false;
     this.mark("groupLeft");
     return true;
   }
@@ -250,21 +254,21 @@ export class ShardedStore {
   /** Starts a shard server whose commands, entries and restores the oracle sees. */
   #startServer(group: number, options: KVServerOptions, machine: KvMachine): KVServer {
     const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
-    const limits = (this.#isCalm ? undefined : planned?.[machine.number]) ?? NO_LIMITS;
-    const { valueBytes, stateBytes, keys } = limits;
+    const chaosLimits = planned?.[machine.number] ?? NO_LIMITS;
+    const { valueBytes, stateBytes, keys } = this.#isCalm ? NO_LIMITS : chaosLimits;
     const nowMs = this.home.clock.now();
-    // A hold keeps the group at cluster version 2, so that it moves shards as release 0.2.0 does.
+    // A hold keeps the group at cluster version 2, at which a shard is frozen during its whole copy.
     const isHeld = this.plan.holds?.some((hold) => hold.group === group && nowMs < hold.untilMs) === true;
 
     const reporter = new ReplicaReporter(this.oracle, group, machine);
+    // The machine wraps the server's state for its own reports. The reporter's wrapper goes inside that one.
     const watchOnMachine = options.watch as NonNullable<KVServerOptions["watch"]>;
     const server = startShardServer({
       ...options,
       ...(isHeld && { maxClusterVersion: 2 }),
-      // Without `historyBytes`, a snapshot keeps only part of the history, so a server that has restored one has less
-      // than the others.
+      // If the plan has no `historyBytes`, the server's default applies. A snapshot then keeps only part of the history
+      // of revisions, so the replicas' histories may differ.
       limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },
-      // The state is wrapped twice: for the shard oracle, and for the machine's own reports.
       watch: (state) => watchOnMachine(reporter.wrap(state)),
     });
     reporter.attach(server);
@@ -302,8 +306,8 @@ export class ShardedStore {
   /** Switches a move's target off for good, unless it is unknown (-1), keeps the map (0), or has a whole shard. */
   #destroy(number: number): void {
     if (number <= 0 || this.group(number).isOff) return;
-    const copies = [...this.oracle.copiesOf(number).values()];
-    if (copies.some(({ state }) => state !== "arriving" && state !== "gone")) return;
+    const slots = [...this.oracle.slotsOf(number).values()];
+    if (slots.some(({ state }) => state !== "arriving" && state !== "gone")) return;
     this.note(`${groupName(number)} is destroyed`);
     this.destroyed = number;
     this.setOff(number, true);

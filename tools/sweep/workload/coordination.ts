@@ -177,13 +177,13 @@ export class Coordination implements WorkloadContext {
     const { store } = this.modelOf(prefix);
     const { historyBytes, maxReplyBytes = Infinity } = this.#models;
     const said = `${who} asks for revision ${from}, and is told that the oldest is ${oldest}`;
-    if (oldest <= from || oldest > store.revision + 1) return this.fail("watchOldest", said);
+    if (oldest <= from || oldest > store.revision + 1) return this.fail("needlessCompaction", said);
     if (replyBytesOf(store.revisions[oldest - 2], prefix) > maxReplyBytes) return;
     if (this.#sim.histories?.mayBeginAt(oldest) === true) return;
     const bytes = bytesSince(store, oldest - 1);
     if (oldest > store.rememberedFrom && bytes <= historyBytes) {
       this.fail(
-        "watchOldest",
+        "needlessCompaction",
         `${said}; all from ${oldest - 1} on takes ${bytes} bytes, and ${historyBytes} are allowed`,
       );
     }

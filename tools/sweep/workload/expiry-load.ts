@@ -83,7 +83,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   async finish(): Promise<void> {
     await this.#awaitExpiry();
     const { downtime } = this.#plan;
-    if (downtime === undefined || !supports(this.#all.model.store.rules, "ttlDowntime")) return;
+    if (downtime === undefined || !supports(this.#all.model.store.clusterVersion, "ttlDowntime")) return;
     const failed = (error: unknown): void => this.#all.failBy("a call around an outage", error);
     await checkOutage(this.#all, this.#sim, this.#process.clerk, downtime).catch(failed);
   }

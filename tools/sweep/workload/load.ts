@@ -2,6 +2,9 @@
 // hub, the run's event bus. The history uses Jepsen's terms: a process has one call at a time, which ends as "ok",
 // "fail" or "info" (outcome unknown).
 //
+// A run may have further clients, such as workers, which use locks, transactions and leases. They are checked
+// separately, and their calls are not in the history.
+//
 // The clients also check their errors. The invariant "errorFate" is that an error tells the truth about its call.
 
 import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
@@ -12,8 +15,8 @@ import type { Clerk, Transaction } from "../../../kvraft/internal.js";
 import { HistoryRecorder, HistoryStepAt, MachineClock, type Host } from "../../../sim/internal.js";
 import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../../../sim/internal.js";
 import { HISTORY_NAMES, type ClientPlan, type Operation } from "../plan/load.js";
-import { ETCD_KEYS, hasCoordination } from "../plan/scale.js";
-import { ACCOUNTS, PASSING } from "../plan/workers.js";
+import { ETCD_KEYS, hasFurtherClients } from "../plan/scale.js";
+import { ACCOUNTS, EPHEMERAL_KEYS } from "../plan/workers.js";
 import type { ClerkMaker } from "../cluster/program.js";
 import type { Invariant } from "../invariant-list.js";
 import { valueOf, Values } from "../values.js";
@@ -35,7 +38,7 @@ export class Load {
   /** The index of the last entry that opened a session, and the number of such entries. */
   #lastSessionIndex = 0;
   #sessionsOpened = 0;
-  #allowsLocks = false;
+  #expectsLockWrites = false;
   /**
    * The manual operations, which come from interventions and not from the clients' plans. Each promise resolves when
    * its operation is done.
@@ -43,7 +46,7 @@ export class Load {
   readonly byHand: Promise<void>[] = [];
   readonly #keysByHand = new Set<string>();
   /** Operations that were invoked and have not ended, for reports. */
-  readonly open = new Map<number, InFlight>();
+  readonly inFlight = new Map<number, InFlight>();
 
   constructor(sim: SimulatedCluster) {
     this.sim = sim;
@@ -59,10 +62,9 @@ export class Load {
         this.#sessionsOpened++;
       },
     });
-    if (sim.plan.hasRevisions === true && hasCoordination(sim.plan)) {
+    if (sim.plan.hasRevisions === true && hasFurtherClients(sim.plan)) {
       const prefixes = sim.plan.etcdLoad === undefined ? WORKER_PREFIXES : [...WORKER_PREFIXES, ETCD_KEYS];
-      // "others" tells the checker that clients outside the history write under this prefix.
-      for (const prefix of prefixes) this.history.invoke(this.nextProcess(), "others", prefix);
+      for (const prefix of prefixes) this.#expectUnrecordedWrites(prefix);
     }
     this.clients = sim.plan.clients.map((plan, number) => new Client(this, number, plan));
     sim.interventions.onOperation = (client, operation) => {
@@ -83,7 +85,7 @@ export class Load {
 
   /** Reads every key once, with a dedicated client. */
   async readAll(): Promise<void> {
-    const planned = this.sim.plan.clients.flatMap(({ operations }) => operations.flatMap(keysOf));
+    const planned = this.sim.plan.clients.flatMap(({ operations }) => operations.flatMap(keysNamedBy));
     const keys = new Set([...planned, ...this.#keysByHand]);
     const operations = [...keys].map((key): Operation => ({ key, ...READ }));
     await new Client(this, this.clients.length, { operations }).run();
@@ -91,19 +93,19 @@ export class Load {
 
   /** When the oldest operation in flight began, or Infinity. */
   get oldestCallAtMs(): number {
-    const [oldest] = this.open.values();
+    const [oldest] = this.inFlight.values();
     return oldest?.atMs ?? Infinity;
   }
 
   /** Whether enough sessions were opened to force an eviction. */
-  get wasFull(): boolean {
+  get hasExceededMaxSessions(): boolean {
     return this.#sessionsOpened > this.sim.plan.kv.maxSessions;
   }
 
   /** Ends the run. For each operation in flight, the history records what it may have done. */
   end(): readonly HistoryEvent[] {
-    for (const { token, steps = [] } of this.open.values()) if (token.f === "txn") this.history.info(token, steps);
-    this.open.clear();
+    for (const { token, steps = [] } of this.inFlight.values()) if (token.f === "txn") this.history.info(token, steps);
+    this.inFlight.clear();
     return this.history.events;
   }
 
@@ -111,9 +113,14 @@ export class Load {
    * Tells the checker to expect unrecorded writes under "locks/". A transaction that has lost a conflict may join a
    * wait queue there, which uses up revisions.
    */
-  allowLocks(): void {
-    if (!this.#allowsLocks) this.history.invoke(this.nextProcess(), "others", "locks/");
-    this.#allowsLocks = true;
+  expectLockWrites(): void {
+    if (!this.#expectsLockWrites) this.#expectUnrecordedWrites("locks/");
+    this.#expectsLockWrites = true;
+  }
+
+  /** Tells the checker that clients outside the history write under this prefix. The pseudo-call "others" says that. */
+  #expectUnrecordedWrites(prefix: string): void {
+    this.history.invoke(this.nextProcess(), "others", prefix);
   }
 
   nextProcess(): number {
@@ -121,14 +128,11 @@ export class Load {
   }
 }
 
-/**
- * Workers are further clients, which use locks, transactions and leases, and are checked separately. They write under
- * these prefixes: those of locks, of accounts and of expiring keys.
- */
-const WORKER_PREFIXES = ["locks/", ACCOUNTS, PASSING];
+/** The prefixes under which workers write. */
+const WORKER_PREFIXES = ["locks/", ACCOUNTS, EPHEMERAL_KEYS];
 
-/** Returns the keys that an operation may write a value to. */
-const keysOf = ({ kind, key, to }: Operation): string[] =>
+/** Returns an operation's key, or a transaction's destination. An operation on a range names no key. */
+const keysNamedBy = ({ kind, key, to }: Operation): string[] =>
   kind === "list" || kind === "deleteRange" ? [] : [to ?? key];
 
 const READ = { kind: "read", value: "", thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true } as const;
@@ -197,6 +201,7 @@ class Client {
     return new Clerks(cluster.clientEnds(this.#number), { runtime });
   }
 
+  /** A transaction writes its value to `to`, so it uses the Clerk of that key. */
   #clerkOf({ key, to = key }: Operation): Clerk {
     return this.#clerks[hashString(to) % CLERKS] as Clerk;
   }
@@ -255,8 +260,10 @@ class Client {
     // A process of the history has one operation at a time.
     const process = pipelined ? load.nextProcess() : this.#process;
     const version = this.#versions.get(key) ?? 0;
-    const f = HISTORY_NAMES[operation.kind];
-    const token = load.history.invoke(process, f, f === "txn" ? "" : key, inputOf(operation, version));
+    const name = HISTORY_NAMES[operation.kind];
+    // A transaction has no single key. Its steps name its keys when it ends.
+    const recordedKey = name === "txn" ? "" : key;
+    const token = load.history.invoke(process, name, recordedKey, inputOf(operation, version));
     const atMs = load.sim.clock.now();
     load.operations++;
     const call: InFlight = {
@@ -268,7 +275,7 @@ class Client {
       atMs,
       isEnded: false,
     };
-    load.open.set(call.id, call);
+    load.inFlight.set(call.id, call);
     this.#invoked.push(call);
     load.sim.hub.emit("invoked", { id: call.id, client: this.#number, process, operation });
 
@@ -294,6 +301,7 @@ class Client {
         // No client writes an empty text: "" means that there is no such key.
         return this.#check(key, await clerk.get(key, options)) || null;
       case "read": {
+        // Unlike `get`, `read` also returns the key's version.
         const found = await clerk.read(key, options);
         this.#versions.set(key, found?.version ?? 0);
         return found && { value: this.#check(key, found.value), version: found.version };
@@ -323,7 +331,7 @@ class Client {
         return { entries: found, more };
       }
       case "transaction":
-        return clerk.transaction((tx) => this.#move(tx, call), options);
+        return clerk.transaction((tx) => this.#transactionBody(tx, call), options);
       case "renew":
       case "close":
         return undefined;
@@ -334,10 +342,10 @@ class Client {
    * The body of a transaction: it reads `key` and `to`, writes `to`, and deletes `key` if that is another key. It notes
    * these steps ("r" for read, "w" for write) before committing, in case the outcome is unknown.
    */
-  async #move(tx: Transaction, call: InFlight): Promise<readonly HistoryStep[]> {
+  async #transactionBody(tx: Transaction, call: InFlight): Promise<readonly HistoryStep[]> {
     const { key, value, to = key } = call.operation;
     // The body has run before, so this is a retry after a conflict.
-    if (call.steps !== undefined) this.#load.allowLocks();
+    if (call.steps !== undefined) this.#load.expectLockWrites();
     call.steps = [];
     const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];
     const source = await read(key);
@@ -357,37 +365,52 @@ class Client {
   /** Checks a value, and returns it without padding, as the history records it. */
   #check(key: string, value: string): string {
     const { values, sim } = this.#load;
-    if (this.#load.isByHand(key)) return values.plain(value, () => {});
+    if (this.#load.isByHand(key)) {
+      // A user may have written anything, so this only removes the padding.
+      const ignoreProblem = (): void => {};
+      return values.plain(value, ignoreProblem);
+    }
     return values.read(value, (rule, message) => {
       sim.fail(rule, `client ${this.#number} reads ${key} = ${message}`);
     });
   }
 
+  /** Ends a call that has failed. The error must have a cause in the run, and tell the truth about the call. */
   #onError(call: InFlight, error: unknown): void {
-    const { sim, wasFull } = this.#load;
-    const isExplained = sim.sharding?.explains(error) === true;
-    if (isRefusal(error) && (sim.plan.kv.limits !== undefined || isExplained)) {
+    const { sim, hasExceededMaxSessions } = this.#load;
+    // A sharded store explains refusals by the limits of any of its groups, and calls to a group that has left.
+    const isDueToShards = sim.sharding?.explains(error) === true;
+    if (isRefusal(error) && (sim.plan.kv.limits !== undefined || isDueToShards)) {
       if (error.maybeApplied) sim.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
       return this.#end(call, "fail");
     }
 
     const lacksSpace = ADDS_DATA.has(call.operation.kind) && sim.fullDisks.explains(error, call.atMs);
-    if (isExplained || lacksSpace) return this.#end(call, (error as KvraftError).maybeApplied ? "info" : "fail");
+    if (isDueToShards || lacksSpace) return this.#endWithError(call, error as KvraftError);
 
-    const isTimeout = error instanceof TimeoutError || error instanceof AbortError;
-    if (!isTimeout && !(error instanceof SessionExpiredError)) return sim.failBy(`client ${this.#number}`, error);
-    const problem = isTimeout ? limitProblem(call.operation, sim.clock.now() - call.atMs, error.maybeApplied) : null;
-    if (problem !== null) sim.fail("errorFate", `client ${this.#number}: ${problem}`);
-    // A session expires only by eviction, which needs a full table of sessions.
-    const rule = brokenByExpiry(error, wasFull);
-    if (rule !== null) sim.fail(rule, `client ${this.#number}: no more than maxSessions were ever opened`);
-    this.#end(call, error.maybeApplied ? "info" : "fail");
+    if (error instanceof TimeoutError || error instanceof AbortError) {
+      const problem = timeoutProblem(call.operation, sim.clock.now() - call.atMs, error.maybeApplied);
+      if (problem !== null) sim.fail("errorFate", `client ${this.#number}: ${problem}`);
+      return this.#endWithError(call, error);
+    }
+
+    if (error instanceof SessionExpiredError) {
+      const rule = violationByExpiry(error, hasExceededMaxSessions);
+      if (rule !== null) sim.fail(rule, `client ${this.#number}: no more than maxSessions were ever opened`);
+      return this.#endWithError(call, error);
+    }
+
+    sim.failBy(`client ${this.#number}`, error);
+  }
+
+  #endWithError(call: InFlight, { maybeApplied }: KvraftError): void {
+    this.#end(call, maybeApplied ? "info" : "fail");
   }
 
   #end(call: InFlight, type: "ok" | "info" | "fail", result?: HistoryValue): void {
     const load = this.#load;
     call.isEnded = true;
-    load.open.delete(call.id);
+    load.inFlight.delete(call.id);
     if (type === "ok") {
       load.history.ok(call.token, result, call.revision);
     } else {
@@ -419,16 +442,16 @@ export function isRefusal(error: unknown): error is StoreFullError | ValueTooLar
   return error instanceof StoreFullError || error instanceof ValueTooLargeError;
 }
 
-/** A session may expire only if it was evicted to admit other sessions. */
-export function brokenByExpiry(error: Error, wasFull: boolean): Invariant | null {
-  return error instanceof SessionExpiredError && !wasFull ? "sessionRoom" : null;
+/** Returns the invariant that an expired session violates, or null. A session may expire only by eviction. */
+export function violationByExpiry(error: Error, hasExceededMaxSessions: boolean): Invariant | null {
+  return error instanceof SessionExpiredError && !hasExceededMaxSessions ? "sessionRoom" : null;
 }
 
 /**
  * Checks a timeout or abort error, and returns the problem or null. The linearizability check later verifies that a
  * write which "certainly did not happen" had no effect.
  */
-export function limitProblem(operation: Operation, tookMs: number, maybeApplied: boolean): string | null {
+export function timeoutProblem(operation: Operation, tookMs: number, maybeApplied: boolean): string | null {
   const { kind, timeoutMs } = operation;
   const isRead = kind === "get" || kind === "read" || kind === "list";
   const isOnTime = timeoutMs > 0 && Math.abs(tookMs - timeoutMs) < 1;

@@ -6,7 +6,7 @@ import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 import { CLOCK_FOLDER, generateClocks, type ClockPlan } from "../plan/clocks.js";
 import { dnsDelayMs } from "../plan/dns.js";
 import type { Plan } from "../plan/plan.js";
-import { hasCoordination } from "../plan/scale.js";
+import { hasFurtherClients } from "../plan/scale.js";
 import { ClientProcess } from "./client-process.js";
 import { checkClocks, type CheckedStore } from "./clock-check.js";
 
@@ -25,7 +25,7 @@ export function withClocks(plan: Plan): Plan {
   // The reference model lets no key expire early, which is promised only while the wrong clocks are a minority.
   const toleratesOne = plan.servers > 2 && plan.members === undefined && plan.expiryLoad?.downtime === undefined;
   const faults = clocks.faults.filter(
-    ({ errorMs, hitsAll }) => errorMs === undefined || !hasCoordination(plan) || (toleratesOne && !hitsAll),
+    ({ errorMs, hitsAll }) => errorMs === undefined || !hasFurtherClients(plan) || (toleratesOne && !hitsAll),
   );
   // A store with limits may have no room for the keys of a check.
   return { ...plan, clocks: { ...clocks, faults, checks: plan.kv.limits === undefined ? clocks.checks : [] } };

@@ -128,7 +128,7 @@ export class PopularLoad implements ScaleLoad {
       await clerk.append(KEY, value, options);
     } else if (kind === "putFor") {
       await clerk.put(KEY, value, { ...options, ttlMs: TTL_MS });
-    } else if (kind === "increment" && store.rules >= 2) {
+    } else if (kind === "increment" && store.clusterVersion >= 2) {
       // At cluster version 1 an increment becomes a transaction, which has no place in its Clerk's order.
       await clerk.increment(KEY, 1, options);
     } else {

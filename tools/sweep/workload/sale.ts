@@ -17,7 +17,7 @@ export async function sell(
   options: KvCallOptions,
 ): Promise<void> {
   const model = all.modelOf(ACCOUNTS);
-  const { revision: began, rules } = model.store;
+  const { revision: began, clusterVersion } = model.store;
   const sale = all.sales.begin(steps);
   const timed = steps.filter((step) => step.kind === "increment").filter(({ ttlMs }) => ttlMs !== undefined);
   for (const { key, ttlMs = 0 } of timed) model.onTtlCall?.(key, ttlMs, all.clock.now());
@@ -27,10 +27,10 @@ export async function sell(
     if (sale.isLarge) all.mark("largeCommitted");
   } catch (error) {
     if ((error as { maybeApplied?: boolean }).maybeApplied === false) sale.outcome = "not done";
-    const mayBeTooLarge = sale.isLarge && (all.hasHeldGroups || !supports(rules, "largeTransactions"));
+    const mayBeTooLarge = sale.isLarge && (all.hasHeldGroups || !supports(clusterVersion, "largeTransactions"));
     if (error instanceof InvalidArgumentError && mayBeTooLarge) return all.mark("largeRefused");
     // A TTL in a transaction needs cluster version 2, and keeping one needs version 3.
-    const mayLackTtls = all.hasHeldGroups || !supports(rules, "ttlCalls");
+    const mayLackTtls = all.hasHeldGroups || !supports(clusterVersion, "ttlCalls");
     if (error instanceof VersionError && timed.length > 0 && mayLackTtls) return;
     if (!(error instanceof OutOfBoundsError)) throw error;
     sale.outcome = "not done";

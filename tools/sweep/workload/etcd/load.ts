@@ -59,7 +59,7 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
    */
   get #isUpgraded(): boolean {
     // `rules` is the cluster version in force.
-    return supports(this.#all.model.store.rules, "etcdApi");
+    return supports(this.#all.model.store.clusterVersion, "etcdApi");
   }
 
   crashed({ server }: ClusterEventOf<"crashed">): void {
