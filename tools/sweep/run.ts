@@ -51,9 +51,7 @@ export interface RunOptions {
   readonly program?: MakeProgram | undefined;
   /** Pauses the run periodically, so that a user can follow it. */
   readonly pace?: Pace;
-  /**
-   * Called once as the run begins, to hand the caller the function with which a user steers it.
-   */
+  /** Called once as the run begins, to hand the caller the function with which a user steers it. */
   readonly onSteering?: (steer: Steer) => void;
   /** Ends the run at the next pause of its `pace`, without the final checks. */
   readonly signal?: AbortSignal;
@@ -223,7 +221,7 @@ class Run {
     await sim.admitAllNodes();
     sim.heal(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
-    const cancelLivenessTimer = sim.boundLiveness((when) => this.#reportStall(sim, load, when), {
+    const cancelLivenessTimer = sim.boundLiveness((phrase) => this.#reportStall(sim, load, phrase), {
       oldestCallAtMs: () => load.oldestCallAtMs,
     });
     await working;
@@ -233,7 +231,7 @@ class Run {
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
     await this.#coordination?.finish();
-    // An unsharded store is its own only group.
+    // An unsharded store has a single group.
     const groups = [sim];
     if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, groups, this.#coordination);
 

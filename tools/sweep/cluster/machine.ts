@@ -144,7 +144,7 @@ export class KvMachine extends Machine {
           if (this.boot === boot && options.incarnation) this.incarnation = options.incarnation;
           return engineOf(plan).makeLog({ ...options, config }, watchLog(this, boot, this.#context));
         },
-        // The node's group has started. `kv` is its key/value server, if it has one.
+        // The node's group has started. `kv` is null only for a custom state machine.
         begun: (kv) => {
           if (this.boot !== boot) return;
           this.kv = kv;

@@ -66,11 +66,9 @@ class Ledger {
   readonly slots = new Map<number, CommittedSlot>();
   /** A summary of all slots after each entry. */
   readonly summaries = new Map<number, string>();
-  /**
-   * How many bytes of earlier revisions the first replica kept of each frozen shard, by shard and epoch.
-   */
+  /** How many bytes of earlier revisions the first replica kept of each frozen shard, by shard and epoch. */
   readonly historyBytes = new Map<string, number>();
-  /** The keys of `historyBytes` for which another replica has kept more or fewer. That is legal, but rare. */
+  /** The keys of `historyBytes` for which another replica has kept more or fewer. That is no violation. */
   readonly differingHistories = new Set<string>();
   lastApplied = 0;
   /** How many commands of the next entry the furthest replica has executed. */
