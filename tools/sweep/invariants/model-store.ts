@@ -38,6 +38,12 @@ import type { Branches, EtcdOp, EtcdRow, EtcdTxnResult, Failed, Int64 } from "..
 import { runTxn } from "./model-etcd.js";
 import { bytesOf, decodeKey } from "./model-keys.js";
 
+/**
+ * The cluster version that introduces each feature. The model does not use the product's table, so that it would notice
+ * a mistake there.
+ */
+const SINCE = { byteKeys: 2, etcdApi: 2 };
+
 type Stored = Omit<Entry, "lease">;
 
 /** The state of a key at one revision: its value, versions and lease. It is immutable. */
@@ -133,7 +139,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 
   /** Keys sort by their bytes from cluster version 2 on. */
   #precedes(key: string, other: string): boolean {
-    return this.clusterVersion < 2 ? key < other : bytesOf(key) < bytesOf(other);
+    return this.clusterVersion < SINCE.byteKeys ? key < other : bytesOf(key) < bytesOf(other);
   }
 
   #isBetween(key: string, from: string, to: string): boolean {
@@ -377,7 +383,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const item = this.items.get(key);
     const modified = this.revision + 1;
     const version = (item?.version ?? this.#deletedVersion) + 1;
-    const firstEtcdVersion = this.clusterVersion < 2 ? version : 1;
+    const firstEtcdVersion = this.clusterVersion < SINCE.etcdApi ? version : 1;
     const etcdVersion = item === undefined ? firstEtcdVersion : item.etcdVersion + 1;
     this.#set(key, { key, value, version, etcdVersion, created: item?.created ?? modified, modified, lease });
     return version;

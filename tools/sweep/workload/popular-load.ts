@@ -13,6 +13,7 @@ import {
   type Clerk,
   type KvCallOptions,
 } from "../../../kvraft/internal.js";
+import { supports } from "../../../service/internal.js";
 import type { KeyState } from "../invariants/model-store.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 import { POPULAR_KEY as KEY, type PopularCall, type PopularPlan } from "../plan/scale.js";
@@ -128,7 +129,7 @@ export class PopularLoad implements ScaleLoad {
       await clerk.append(KEY, value, options);
     } else if (kind === "putFor") {
       await clerk.put(KEY, value, { ...options, ttlMs: TTL_MS });
-    } else if (kind === "increment" && store.clusterVersion >= 2) {
+    } else if (kind === "increment" && supports(store.clusterVersion, "increment")) {
       // At cluster version 1 an increment becomes a transaction, which has no place in its Clerk's order.
       await clerk.increment(KEY, 1, options);
     } else {
