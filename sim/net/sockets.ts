@@ -284,12 +284,9 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   #onConnected(accepted: TcpSocket): void {
     if (this.#isDead) return this.#sendReset(accepted);
     this.#peer = accepted;
-    if (this.#isClosed) {
-      // The program closed the socket during the handshake. The peer still gets the queued data and the FIN.
-      this.#pump();
-    } else {
-      this.#stack.runInProgram(() => this.emit("connect"));
-    }
+    // The program may have written, ended or closed the socket during the handshake.
+    this.#pump();
+    if (!this.#isClosed) this.#stack.runInProgram(() => this.emit("connect"));
   }
 
   // ---- sending ------------------------------------------------------------------------------------------------------

@@ -34,3 +34,25 @@ test("a destroyed socket still sends what is in the kernel's buffer, and nothing
     // The receive window and the send buffer hold a mebibyte each.
     expect(Buffer.concat(received).equals(bytes.subarray(0, 2 * MIB))).toBe(true);
   }));
+
+test("what is written before the connection is established arrives without a further write, as in Node", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const network = new LinkNetwork(runtime);
+    const address = { host: "server", port: 80 };
+    const events: string[] = [];
+    const listener = socketsOf(network.host("server")).makeListener();
+    listener.on("connection", (reader) => {
+      reader.on("data", (chunk) => void events.push(Buffer.from(chunk).toString()));
+      reader.once("end", () => void events.push("end"));
+    });
+    listener.listen(address, () => {});
+    const sockets = socketsOf(network.host("client"));
+
+    sockets.connect(address).write(Buffer.from("early"));
+    await runtime.clock.sleep(1000);
+    expect(events).toEqual(["early"]);
+
+    sockets.connect(address).end();
+    await runtime.clock.sleep(1000);
+    expect(events).toEqual(["early", "end"]);
+  }));
