@@ -39,6 +39,8 @@ const NEXT_MICROTASK = Promise.resolve();
 export interface SimulatedSocket extends Socket {
   readonly remoteAddress: string;
   readonly remotePort: number;
+  /** The local port of a socket that has dialled, once it is connected. Otherwise it is 0. */
+  readonly ephemeralPort: number;
   allowHalfOpen: boolean;
   chunking: Random | undefined;
   observer: WriteObserver | undefined;
@@ -182,6 +184,7 @@ class TcpListener extends EventEmitter implements Listener {
 class TcpSocket extends EventEmitter implements SimulatedSocket {
   readonly remoteAddress: string;
   readonly remotePort: number;
+  ephemeralPort = 0;
   writableNeedDrain = false;
   /** Whether the socket stays writable after the peer has ended its side. */
   allowHalfOpen = false;
@@ -249,7 +252,8 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
       // This runs when the SYN arrives at the remote host. A dark host is powered off, and does not answer.
       if (to.isDark) return;
       const stack = stackOf(to);
-      const accepted = new TcpSocket(stack, this.#stack.host, this.#stack.freePort());
+      this.ephemeralPort = this.#stack.freePort();
+      const accepted = new TcpSocket(stack, this.#stack.host, this.ephemeralPort);
       accepted.#peer = this;
 
       // A host may have a proxy (proxy.ts) in front of its ports. It then decides whether a port is open.

@@ -133,6 +133,11 @@ const PROGRAMS = {
     const [first, ...others] = await Promise.all([open(), open(), open()]); console.log(countPorts([first, ...others]));
     await once(first.end(), "close"); console.log(countPorts([...others, await open(), await open()]));
     process.exit();`,
+  "a client's local port is the remote port that the server sees": `import net from "node:net"; import { once } from "node:events";
+    const server = net.createServer(); await once(server.listen(0, "127.0.0.1"), "listening");
+    const socket = net.connect(server.address().port, "127.0.0.1");
+    const [[peer]] = await Promise.all([once(server, "connection"), once(socket, "connect")]);
+    console.log(peer.remotePort === socket.localPort); process.exit();`,
   "unref while connecting": withSocket(
     `peer.unref();`,
     `server.unref(); socket.unref().on("connect", () => console.log("connected"));`,

@@ -9,8 +9,6 @@ import { asUnwinding, type Host, type Scope, type Scopes, type WriteObserver } f
 import type { Names } from "./names.js";
 import { notSimulated } from "./refusal.js";
 
-const FIRST_CLIENT_PORT = 32_768;
-
 /** Reports how an HTTP request ended. "info" means that its outcome is unknown. */
 export type EndRequest = (type: "ok" | "fail" | "info", text: string) => void;
 
@@ -52,8 +50,6 @@ export class Endpoint {
   readonly ports = new Set<number>();
   /** The replacements for the global agents of `node:http` and `node:https`, whose pools all machines would share. */
   readonly globalAgents = new Map<Agent, { globalAgent: Agent }>();
-  /** The local ports of the open connections that this process has dialled. */
-  readonly #clientPorts = new Set<number>();
   readonly #scopes: Scopes;
   readonly #scope: Scope;
 
@@ -71,18 +67,6 @@ export class Endpoint {
   captureContext(): (act: () => void) => void {
     const context = new AsyncResource("VirtualSocket");
     return (act) => context.runInAsyncScope(() => this.#scopes.enter(this.#scope, act));
-  }
-
-  /** Returns an unused port for `socket.localPort`. The simulated TCP gives a dialling socket none. */
-  takeClientPort(): number {
-    let port = FIRST_CLIENT_PORT;
-    while (this.#clientPorts.has(port) || this.ports.has(port)) port++;
-    this.#clientPorts.add(port);
-    return port;
-  }
-
-  releaseClientPort(port: number): void {
-    this.#clientPorts.delete(port);
   }
 
   keepAlive(handle: object, isKept: boolean): void {

@@ -118,8 +118,6 @@ export class SocketDriver implements Connection {
   #tcp: SimulatedSocket | undefined;
   /** Records the connection's writes for the page of a failed seed. Only a recorded run has a tap. */
   #tap: Tap | undefined;
-  /** The local port, if this side has opened the connection. */
-  #clientPort: number | undefined;
   /** The callback of the write in progress. */
   #onDrain: Callback | undefined;
   #hasRef = true;
@@ -155,8 +153,7 @@ export class SocketDriver implements Connection {
     this.#isClient = !this.#isLocal(tcp);
     tcp.once("connect", () =>
       this.#inOwnerContext(() => {
-        this.#clientPort = this.#endpoint.takeClientPort();
-        this.#onConnected(tcp, this.#clientPort);
+        this.#onConnected(tcp, tcp.ephemeralPort);
         socket.emit("connect");
         socket.emit("ready");
       }),
@@ -327,7 +324,6 @@ export class SocketDriver implements Connection {
     // As in Node, "close" comes last: after "error", which `done` emits with `nextTick`, and after all other ticks.
     setImmediate(() => {
       this.#endpoint.connections.delete(this);
-      if (this.#clientPort !== undefined) this.#endpoint.releaseClientPort(this.#clientPort);
       this.#drain(error ?? systemError("write", "ECANCELED", "on a closed socket"));
       socket.emit("close", error !== null);
     });
