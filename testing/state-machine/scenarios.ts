@@ -83,10 +83,12 @@ export function reassignBlame(fault: Fault, scenario: Scenario): Fault {
   return new Fault(scenario.method, problem, fault.cause);
 }
 
-/** Whether the scenarios that test this method all come before the given one. */
+/**
+ * Whether a method counts as having worked. `apply` does once the scenarios that test it are over. `query` and the
+ * snapshot methods do once the scenarios that restore begin. `restore` never does.
+ */
 function hasWorkedBefore(method: string, scenario: Scenario): boolean {
   if (method === "apply") return scenario.method !== "apply";
   if (method === "restore") return false;
-  // The scenarios that restore come last, after those for queries and snapshots.
   return scenario.between === "restore fresh" || scenario.between === "restore older";
 }
