@@ -89,7 +89,8 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  * A key starts absent. An operation can end in three ways:
  *
  * - "ok" means that it happened.
- * - "fail" means that it certainly had no effect. For a cas, it also means that the key held another value.
+ * - "fail" means that it certainly had no effect. For a cas without an `error`, it also means that the key held another
+ *   value.
  * - "info" means that it may take effect at any later time, or never. The same holds if it has no completion. After an
  *   "info", the client must go on under a new process number.
  *

@@ -295,8 +295,9 @@ export class Scheduler implements GuardedRun {
   }
 
   /**
-   * Finishes the run, unless it has failed since the last step. An uncaught exception interrupts Node's tick queue, and
-   * the remaining ticks may throw too, so they must still run under the guard.
+   * Finishes the run, unless it has failed since the previous step and the batch has another step. An uncaught
+   * exception interrupts Node's tick queue, and the remaining ticks may throw too, so they must still run under the
+   * guard.
    */
   #finishOnceDrained(): void {
     const isLastStep = this.#stepsTaken === this.#batchSize + SPARE_STEPS;

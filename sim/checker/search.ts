@@ -46,7 +46,8 @@ const NODES_PER_CLOCK_READ = 1024;
  * 6. Puts and appends are lazy: the search places one only if an unplaced step can observe its result, or if it is at
  *    the deadline. A write is "covered" if it could have happened just before a put that is already placed. It may then
  *    be placed without effect (lazy-writes.ts).
- * 7. A covered put can be placed without effect together with all its readers (lazy-writes.ts).
+ * 7. A covered put can be placed without effect together with all its readers, if they were called in time too
+ *    (lazy-writes.ts).
  *
  * The memo stores a random 64-bit hash of each configuration. A collision could hide a solution, but never invent one,
  * so confirm "not-linearizable" by a second search with other hash keys.

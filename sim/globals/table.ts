@@ -1,5 +1,5 @@
 // The functions of Node that would make a run unrepeatable, each with its virtual form, which uses the calling
-// machine's simulated clock or seeded random source. ../guard.ts builds its stubs from this table.
+// machine's simulated clock or seeded random source. stubs.ts builds the guard's stubs from this table.
 
 import nodeCrypto from "node:crypto";
 import nodeTimers from "node:timers";

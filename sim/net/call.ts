@@ -13,7 +13,8 @@ import type { Fabric, Handled, Host, Link } from "./host.js";
  *     onReply, take <--reply--- answer
  *
  * If either message is lost, or the target is down, the call resolves to null after a delay. That delay stands for the
- * time that a real caller needs to notice the failure, and comes from `noticeMs` in the link's conditions.
+ * time that a real caller needs to notice the failure, and comes from `noticeMs` in the conditions of the lost
+ * message's link. If the target is down, that is the link of the reply.
  *
  * A boot is one run of a host's program, up to its next crash. A host's `gate`, if it has one, delays callbacks while
  * the host is paused or its CPU is busy.

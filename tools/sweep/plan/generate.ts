@@ -42,7 +42,7 @@ const ETCD_STREAM = "etcd load 30";
  * The kind of plan that a caller asks for:
  *
  * - a scenario's name: that scenario.
- * - "general": the seed chooses among the scenarios of scenarios.ts, and whether the members change.
+ * - "general": the seed chooses among the scenarios of scenarios.ts, and whether the members change. It adds no sales.
  * - undefined: the seed may also choose the etcd load, or a scale load (a bulk workload, see scale.ts).
  */
 type Choice = ScenarioName | "general" | undefined;

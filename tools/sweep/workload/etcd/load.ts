@@ -58,7 +58,6 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
    * upgrade.
    */
   get #isUpgraded(): boolean {
-    // `rules` is the cluster version in force.
     return supports(this.#all.model.store.clusterVersion, "etcdApi");
   }
 
