@@ -4,7 +4,7 @@
 // overtakes its disk write, and a read that overtakes the applying of an entry. Other tests and the sweep catch those
 // mutants.
 
-import { PROMISES } from "../../tools/labs/promises.js";
+import { GUARANTEES } from "../../tools/labs/guarantees.js";
 import type { Part } from "../../tools/labs/test.js";
 import type { LabCheck } from "./mutant.js";
 
@@ -89,13 +89,13 @@ const BY_RULE: Readonly<Record<string, readonly Row[]>> = {
   "Figure 13, step 6": [["snapshot-drops-matching-log", "2D", "follow a matching snapshot"]],
   "Figure 13, step 7": [["snapshot-keeps-foreign-log", "2D", "replaces a log that conflicts"]],
   "Figure 13, steps 7 and 8": [["snapshot-not-applied", "2D", "ahead of its log"]],
-  [PROMISES.exactlyOnce]: [
+  [GUARANTEES.exactlyOnce]: [
     ["no-dedup", "3A", "a resent append takes effect once"],
     ["retry-under-a-new-number", "3A", "a resent append takes effect once"],
     ["waiters-by-index-alone", "3A", "the result of another entry"],
     ["snapshot-forgets-what-was-applied", "3B", "a snapshot knows the appends"],
   ],
-  [PROMISES.linearizable]: [
+  [GUARANTEES.linearizable]: [
     ["leader-reads-locally", "3A", "a majority has confirmed it"],
     ["any-server-reads-locally", "3A", "a majority has confirmed it"],
     ["reads-before-the-first-commit", "3A", "committed an entry of its term"],

@@ -1,7 +1,7 @@
 // The lab tester's timeout for one step of a test.
 
 import { type Lab, LabError } from "./lab.js";
-import type { Promised } from "./promises.js";
+import type { Guarantee } from "./guarantees.js";
 
 /**
  * Awaits `task`. If that takes more than `ms` of the run's time, the test fails with the message that `complain`
@@ -12,7 +12,7 @@ export async function within<T>(
   ms: number,
   task: Promise<T>,
   complain: () => string,
-  broken?: Promised,
+  broken?: Guarantee,
 ): Promise<T> {
   const timer = lab.clock.setTimeout(() => lab.fail(new LabError(complain(), broken)), ms);
   try {

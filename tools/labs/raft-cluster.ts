@@ -1,9 +1,10 @@
 // The lab tester's cluster for the Raft labs 2A to 2D. Method names such as `one`, `start1` and `nCommitted` are those
-// of the Go tester of MIT 6.824.
+// of the Go tester of MIT 6.824. As there, `start1` and `crash1` start and kill one server, while `start` is Raft's
+// call that proposes a command. The second argument of a `LabError` names the violated guarantee (guarantees.ts).
 
 import type { Network } from "../../labrpc/internal.js";
 import type { ApplyMsg } from "../../consensus/index.js";
-import { CommitRecord, snapshotHint, encodeSnapshot, type Value } from "./checks/commit-record.js";
+import { CommitRecord, isAboutContent, snapshotHint, encodeSnapshot, type Value } from "./checks/commit-record.js";
 import type { Raft } from "./contract.js";
 import type { Interceptor } from "./clusters/interceptor.js";
 import type { Journal } from "./journal/journal.js";
@@ -78,7 +79,10 @@ export class RaftCluster implements Meter {
 
   #startNode({ servers: peers, me, persister }: NodeContext): Node {
     // The service loads its snapshot before Raft exists: what Raft then delivers must continue right after it.
-    this.#check(this.#record.begin(me, this.#snapshots ? persister.readSnapshot() : null));
+    const snapshot = this.#snapshots ? persister.readSnapshot() : null;
+    const problem = this.#record.begin(me, snapshot);
+    this.#failOn(problem);
+
     const onFailure = (error: Error): void => this.#lab.fail(error);
     const environment = this.#interceptor?.wrap(me, peers) ?? { peers, runtime: this.#lab.runtime };
     const raft = this.#lab.subject.make({ ...environment, me, persister, onFailure });
@@ -126,10 +130,10 @@ export class RaftCluster implements Meter {
       const isAlive = this.#cluster.nodes[i]?.raft === raft;
       if (isAlive) {
         this.#journal?.applied(i, msg);
-        this.#check(this.#applyMessage(i, raft, msg));
+        this.#failOn(this.#applyMessage(i, raft, msg));
       } else if (msg.type === "command") {
         // One message may be in flight while its server is killed; it must still match what the others have committed.
-        this.#check(this.#record.agrees(i, msg));
+        this.#failOn(this.#record.findConflict(i, msg));
       }
     }
   }
@@ -139,22 +143,19 @@ export class RaftCluster implements Meter {
     if (msg.type === "snapshot") {
       return this.#snapshots ? this.#record.snapshot(i, msg) : `server ${i}: nobody ever took a snapshot`;
     }
-    const wrong = this.#record.command(i, msg);
-    if (!wrong && this.#snapshots && (msg.index + 1) % SNAPSHOT_INTERVAL === 0) {
+    const problem = this.#record.command(i, msg);
+    if (!problem && this.#snapshots && (msg.index + 1) % SNAPSHOT_INTERVAL === 0) {
       raft.snapshot(msg.index, encodeSnapshot(msg.index, this.#record.prefix(msg.index)));
     }
-    return wrong;
+    return problem;
   }
 
-  /** A wrong apply ends the run: going on would hide the corruption that follows. */
-  #check(wrong: string | null): void {
-    if (!wrong) return;
-    // These words in CommitRecord's message mean a wrong command, and not a wrong order.
-    const isDifferent = /differs|holds/.test(wrong);
-    const hint = snapshotHint(wrong);
-    this.#lab.fail(
-      new LabError(`apply error: ${wrong}`, isDifferent ? "sameLogs" : "inOrder", hint === null ? {} : { hint }),
-    );
+  /** Ends the run if an applied message has a problem, because going on would hide the corruption that follows. */
+  #failOn(problem: string | null): void {
+    if (!problem) return;
+    const guarantee = isAboutContent(problem) ? "sameLogs" : "inOrder";
+    const hint = snapshotHint(problem);
+    this.#lab.fail(new LabError(`apply error: ${problem}`, guarantee, hint === null ? {} : { hint }));
   }
 
   // ---- what the tests ask
@@ -268,6 +269,7 @@ export class RaftCluster implements Meter {
     return this.net.getCount(`server-${i}`);
   }
 
+  /** The number of committed entries, which a test's summary prints as its operations. */
   operations(): number {
     return this.#record.maxIndex;
   }

@@ -10,7 +10,7 @@ import { hintsOf } from "./reports/hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal/journal.js";
 import { LabError } from "./lab.js";
 import { shownArgs, shownReply } from "./reports/named-fields.js";
-import { PROMISES, type Promised } from "./promises.js";
+import { GUARANTEES, type Guarantee } from "./guarantees.js";
 import type { Place } from "./student/evaluate.js";
 
 /** Messages that a report lists: the last ones that differ. */
@@ -20,7 +20,7 @@ const RECENT_CALLS = 200;
 const LONGEST_ARGS = 70;
 const LONGEST_REPLY = 40;
 /** The messages between the servers explain a violation of these guarantees, and the clerks' requests do not. */
-const RAFT_SAFETY: ReadonlySet<Promised | undefined> = new Set([
+const RAFT_SAFETY: ReadonlySet<Guarantee | undefined> = new Set([
   "oneLeader",
   "oneVote",
   "termsGrow",
@@ -43,7 +43,7 @@ export function messageOf(error: unknown): string {
  */
 export function explain(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
   const broken = error instanceof LabError ? error.broken : undefined;
-  const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];
+  const lines = broken === undefined ? [] : ["", `  Promise broken: ${GUARANTEES[broken]}`];
   const isThrown = wasThrownAt(places, error);
   if (isThrown) lines.push(...describePlaces(places));
   if (error instanceof LabError && error.details.length > 0) {
@@ -81,7 +81,7 @@ function ruleOf({ broken, details }: LabError): string[] {
   // The details of a rule test begin with its verdict (see rules/rule.ts).
   const [verdict = ""] = details.join("\n").split("\n\n");
   if (verdict.startsWith("Rule broken")) return [verdict];
-  if (broken !== undefined) return [`Promise broken: ${PROMISES[broken]}`];
+  if (broken !== undefined) return [`Promise broken: ${GUARANTEES[broken]}`];
   return verdict.startsWith("This happened in the setup") ? [verdict] : [];
 }
 

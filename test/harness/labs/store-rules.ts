@@ -1,7 +1,8 @@
 // The rules of §8 for sessions that a clerk registers, and for reads that bypass the log. The labs ask for neither, so
 // only the shipped store takes these tests.
 
-import { KVCluster, type LabClerk } from "../../../tools/labs/clusters/kv-cluster.js";
+import { KVCluster } from "../../../tools/labs/clusters/kv-cluster.js";
+import type { LabClerk } from "../../../tools/labs/clusters/lab-clerk.js";
 import { ELECTION_MS, LabError } from "../../../tools/labs/lab.js";
 import { type LabTest, Suite } from "../../../tools/labs/test.js";
 
@@ -20,7 +21,7 @@ suite.test("rule: a write never gets the result of another entry at its index (3
   const cluster = new KVCluster(lab, { servers: 3 });
   const writer = cluster.makeClerk();
   await writer.put("other", "a");
-  const { majority, minority } = cluster.makePartition();
+  const { majority, minority } = cluster.chooseSides();
   // The clerks register before the partition. Otherwise their appends would never reach the old leader's log.
   const clerks = Array.from({ length: APPENDERS }, (_, i) => ({ key: `k${i}`, clerk: cluster.makeClerk(minority) }));
   for (const { key, clerk } of clerks) await clerk.put(key, "a");
@@ -43,7 +44,7 @@ suite.test("rule: a write never gets the result of another entry at its index (3
 suite.test("rule: a leader answers a read only after a majority has confirmed it (3A)", async (lab) => {
   const cluster = new KVCluster(lab, { servers: 3 });
   await cluster.makeClerk().put("k", "a");
-  const { majority, minority } = cluster.makePartition();
+  const { majority, minority } = cluster.chooseSides();
   const reader = cluster.makeClerk(minority);
   // The reader finds the leader first, so that its next read arrives before check-quorum deposes that leader.
   await expectRead(reader, "a", "before the partition");

@@ -62,7 +62,7 @@ test("the requests of a scripted clerk have named fields too", async () => {
     const kv = startKVServer({ servers, me: 0, persister: new Persister(), maxRaftState: -1, runtime });
     network.addServer("server", new Server(kv.raft.service, kv.service));
     const link = new ClerkLink(runtime.clock);
-    link.script("deliver");
+    link.setFate("deliver");
     await makeShippedClerk(link.wrap(servers), { runtime }).append("a", "1");
     return link.describe();
   });

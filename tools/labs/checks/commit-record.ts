@@ -108,7 +108,7 @@ export class CommitRecord {
     if (msg.index < expected || (msg.index > expected && !this.#fillsHoles)) {
       return `server ${server} applied index ${msg.index} out of order, expected ${expected}`;
     }
-    const wrong = this.#passOver(server, expected, msg.index) ?? this.agrees(server, msg);
+    const wrong = this.#passOver(server, expected, msg.index) ?? this.findConflict(server, msg);
     if (wrong) return wrong;
     this.#agreed[msg.index] ??= { command: msg.command as Value, term: msg.term };
     this.#lastApplied[server] = msg.index;
@@ -128,7 +128,7 @@ export class CommitRecord {
   }
 
   /** Returns the problem if another entry was committed at the index of `msg`, or else null. */
-  agrees(server: number, msg: Command): string | null {
+  findConflict(server: number, msg: Command): string | null {
     const agreed = this.#agreed[msg.index];
     if (!agreed || (agreed.command === msg.command && agreed.term === msg.term)) return null;
     return (
@@ -166,4 +166,9 @@ export class CommitRecord {
     this.#recorded[server] = index;
     return null;
   }
+}
+
+/** Whether a problem that `CommitRecord` has returned is about what was applied, and not about the order. */
+export function isAboutContent(problem: string): boolean {
+  return /differs|holds/.test(problem);
 }

@@ -27,7 +27,7 @@ export class ClerkLink {
   readonly #clock: Clock;
   #ends: readonly ClientEnd[] = [];
   #fate: Fate | null = null;
-  /** The requests since the first call of `script`. */
+  /** The requests since the first call of `setFate`. */
   readonly #requests: Request[] = [];
 
   constructor(clock: Clock) {
@@ -46,7 +46,7 @@ export class ClerkLink {
   }
 
   /** Sets the fate of the calls from now on, and records them. */
-  script(fate: Fate): void {
+  setFate(fate: Fate): void {
     this.#fate = fate;
   }
 
@@ -54,7 +54,7 @@ export class ClerkLink {
    * Returns a function that delivers a late copy of each request recorded so far to every server, without waiting for
    * replies.
    */
-  copies(): () => void {
+  prepareCopies(): () => void {
     const distinct = new Map(this.#requests.map((each) => [`${each.method} ${each.args.join()}`, each]));
     return () => {
       for (const { method, args } of distinct.values()) {

@@ -1,19 +1,17 @@
 // The lab tester's simulated clusters for the replicated key/value labs: 3A and 3B (`KVCluster`), and `kv`
 // (`VersionedCluster`).
 
-import type { ApplyMsg } from "../../../consensus/index.js";
 import type { ClientEnd, Network } from "../../../labrpc/internal.js";
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { HistoryRecorder } from "../../../sim/internal.js";
 import type { Persister } from "../../../storage/index.js";
 import { shuffled } from "../../sweep/index.js";
-import { Channel } from "../channel.js";
 import { ClerkLink } from "./clerk-link.js";
 import type { VersionedClerk } from "../contract-2025.js";
-import type { Clerk, KVServer, Raft } from "../contract.js";
-import { checkingDoubts } from "./doubts.js";
-import type { Journal } from "../journal/journal.js";
-import { checkValue } from "../checks/kv-checks.js";
+import type { KVServer } from "../contract.js";
+import { rejectNeedlessErrMaybe } from "./doubts.js";
+import { journalApplied } from "./journal-applied.js";
+import { LabClerk } from "./lab-clerk.js";
 import { type Lab, LabError, type Meter } from "../lab.js";
 import { assertLinearizable } from "../checks/linearizable.js";
 import { ServiceCluster } from "./service-cluster.js";
@@ -26,72 +24,6 @@ export interface KVClusterOptions {
   unreliable?: boolean;
   /** Bytes of Raft state at which a server takes a snapshot; -1, the default: never. */
   maxRaftState?: number;
-}
-
-/** Tells the journal what a server's Raft applies while `isCurrent`. The service, not the test, consumes `applyCh`. */
-export function journalApplied(
-  lab: Pick<Lab, "journal">,
-  server: number,
-  { applyCh }: Raft,
-  isCurrent: () => boolean,
-): void {
-  // Only a `Channel` can be observed without consuming it, and a solution may use any async iterable.
-  if (!(applyCh instanceof Channel)) return;
-  (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
-    if (isCurrent()) lab.journal?.applied(server, msg);
-  };
-}
-
-/** A clerk whose operations are counted and written into the history of the run. */
-export class LabClerk {
-  /** The clerk itself, for operations that should be neither counted nor recorded. */
-  readonly clerk: Clerk;
-  readonly #history: HistoryRecorder;
-  readonly #process: number;
-  readonly #count: () => void;
-  readonly #journal: Journal | null;
-
-  constructor(
-    clerk: Clerk,
-    history: HistoryRecorder,
-    process: number,
-    count: () => void,
-    journal: Journal | null = null,
-  ) {
-    this.clerk = clerk;
-    this.#journal = journal;
-    this.#history = history;
-    this.#process = process;
-    this.#count = count;
-  }
-
-  async get(key: string): Promise<string> {
-    return (await this.#record("get", key, undefined, () => this.clerk.get(key))) as string;
-  }
-
-  async put(key: string, value: string): Promise<void> {
-    await this.#record("put", key, value, () => this.clerk.put(key, value));
-  }
-
-  async append(key: string, value: string): Promise<void> {
-    await this.#record("append", key, value, () => this.clerk.append(key, value));
-  }
-
-  /** Makes a call, and records it in the history, for the linearizability check, and in the journal, for reports. */
-  async #record(kind: "get" | "put" | "append", key: string, value: string | undefined, call: () => Promise<unknown>) {
-    this.#count();
-    const token = this.#history.invoke(this.#process, kind, key, value);
-    const invoked = this.#journal?.invoked(this.#process, kind, key, value ?? "");
-    const result = (await call()) as string | undefined;
-    this.#history.ok(token, kind === "get" ? result : undefined);
-    if (invoked) this.#journal?.returned(invoked, result ?? "");
-    return result;
-  }
-
-  /** Reads `key`, which must hold `expected`. */
-  async check(key: string, expected: string): Promise<void> {
-    checkValue(key, await this.get(key), expected);
-  }
 }
 
 /**
@@ -118,7 +50,9 @@ export abstract class StoreCluster<C> implements Meter {
     this.#random = forkRandom(runtime.random, "clerk ends");
     this.#cluster = new ServiceCluster(runtime, size, (context) => {
       const kv = start({ ...context, maxRaftState, runtime, onFailure });
-      journalApplied(lab, context.me, kv.raft, () => this.#cluster.nodes[context.me] === kv);
+      // This is called only when Raft applies a message. It is false once the server has been shut down or replaced.
+      const isCurrent = (): boolean => this.#cluster.nodes[context.me] === kv;
+      journalApplied(lab, context.me, kv.raft, isCurrent);
       return kv;
     });
     this.#cluster.network.reliable(!unreliable);
@@ -166,8 +100,10 @@ export abstract class StoreCluster<C> implements Meter {
     this.#cluster.partition(one, other);
   }
 
-  /** Returns a majority without the leader, and a minority with the leader as its last member. */
-  makePartition(): { majority: number[]; minority: number[] } {
+  /**
+   * Chooses the sides for `partition`: a majority without the leader, and a minority whose last member is the leader.
+   */
+  chooseSides(): { majority: number[]; minority: number[] } {
     const leader = this.all.find((i) => this.#cluster.nodes[i]?.raft.getState().isLeader);
     if (leader === undefined) throw new LabError("there is no leader to put into the minority");
     const rest = this.all.filter((i) => i !== leader);
@@ -254,18 +190,18 @@ export class VersionedCluster extends StoreCluster<RecordedClerk> {
     const { subject, runtime } = this.lab;
     const link = new ClerkLink(runtime.clock);
     const clerk = subject.solutions.makeKVRsmClerk(link.wrap(ends), { runtime });
-    // A clerk knows the leader once a get has returned. Before that, a follower's refusal can make it resend a put.
-    let knownTerm: number | undefined;
+
+    // A put may return ErrMaybe only if the clerk had to resend it. The clerk has no reason to resend if no message is
+    // lost and it knows the leader. It knows the leader from its last get, unless a new term has begun since.
+    let termOfLastGet: number | undefined;
     const get: VersionedClerk["get"] = async (key) => {
       const term = this.highestTerm;
       const result = await clerk.get(key);
-      knownTerm = term;
+      termOfLastGet = term;
       return result;
     };
-
-    // A put may return ErrMaybe only if the clerk had to resend it, which it need not do without faults and elections.
-    const isCalm = (): boolean => !this.hasFaults && knownTerm === this.highestTerm;
-    const { put } = checkingDoubts(clerk, link, isCalm);
+    const needsNoResend = (): boolean => !this.hasFaults && termOfLastGet === this.highestTerm;
+    const { put } = rejectNeedlessErrMaybe(clerk, link, needsNoResend);
     return this.history.record({ get, put });
   }
 

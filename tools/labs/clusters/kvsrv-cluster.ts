@@ -3,7 +3,7 @@
 import { Network, Server } from "../../../labrpc/internal.js";
 import { ClerkLink } from "./clerk-link.js";
 import type { KVSrv, VersionedClerk } from "../contract-2025.js";
-import { checkingDoubts } from "./doubts.js";
+import { rejectNeedlessErrMaybe } from "./doubts.js";
 import type { Lab, Meter } from "../lab.js";
 
 /** The single server of the versioned store on the labs' network, with any number of clerks. */
@@ -35,7 +35,7 @@ export class KVSrvCluster implements Meter {
     const end = this.net.makeEnd(`c${this.#clerks++}>0`, "server-0");
     const counter = link ?? new ClerkLink(runtime.clock);
     const own = subject.solutions.makeKVSrvClerk(counter.wrap([end])[0]!, { runtime });
-    const clerk = checkingDoubts(own, counter, () => this.#isReliable && link === undefined);
+    const clerk = rejectNeedlessErrMaybe(own, counter, () => this.#isReliable && link === undefined);
     return {
       get: (key) => this.#counted(clerk.get(key)),
       put: (key, value, version) => this.#counted(clerk.put(key, value, version)),

@@ -4,7 +4,7 @@ import type { Network } from "../../../labrpc/internal.js";
 import { decode, encode } from "../../../runtime/index.js";
 import type { Rsm, StateMachine, SubmitResult } from "../contract-2025.js";
 import { within } from "../deadline.js";
-import { journalApplied } from "./kv-cluster.js";
+import { journalApplied } from "./journal-applied.js";
 import { type Lab, LabError, type Meter } from "../lab.js";
 import { ServiceCluster, type Node } from "./service-cluster.js";
 

@@ -5,7 +5,7 @@ import { hasLaterTerm, wrongRefusal, type Refusal } from "./refusals.js";
 import { ballotsOf, Elections, type Ballot, type Campaign } from "../journal/elections.js";
 import { ofType, pathOf } from "../journal/facts.js";
 import type { Journal } from "../journal/journal.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 
 /** Earlier elections say little about a failure, because the tests wait about this long for a leader. */
 const RECENT_MS = 5000;
@@ -31,7 +31,7 @@ interface Evidence {
 }
 
 /** Returns a hint about the elections of a failed run, or null. */
-export function electionHint(journal: Journal, broken: Promised | undefined): string | null {
+export function electionHint(journal: Journal, broken: Guarantee | undefined): string | null {
   const members = [...journal.servers.keys()];
   const elections = new Elections(members, journal.facts);
   const recent = elections.campaigns.filter(({ at }) => at >= journal.now - RECENT_MS);

@@ -8,7 +8,7 @@ import type { Journal } from "../journal/journal.js";
 import { LabError } from "../lab-error.js";
 import { logHint, staleRequestHint } from "./log-hints.js";
 import { wrongVoteHint } from "./wrong-votes.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 
 /**
  * A handler that has not replied for this long is stuck. The labs' network delays calls by up to 7 s, but handlers not
@@ -20,7 +20,7 @@ const STUCK_MS = 1000;
  * The violated guarantees that failed elections or slow handlers can explain. `undefined` is a failure that names no
  * guarantee.
  */
-const LIVENESS: ReadonlySet<Promised | undefined> = new Set([
+const LIVENESS: ReadonlySet<Guarantee | undefined> = new Set([
   undefined,
   "elects",
   "needsMajority",

@@ -5,13 +5,13 @@ import { BY_MAJORITY, lostEntryHint, OWN_TERM, PERSIST_LOG, undecided, UP_TO_DAT
 import { reachesMajority } from "./election-hints.js";
 import { nameOf, ofType, pathOf, type FactOf } from "../journal/facts.js";
 import type { Journal } from "../journal/journal.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 
 /** A healthy follower applies a committed entry well within this time. */
 const CATCH_UP_MS = 1000;
 
 /** The rules that a violated guarantee points to without further evidence. */
-const CAUSES: Partial<Record<Promised, string>> = {
+const CAUSES: Partial<Record<Guarantee, string>> = {
   upToDate: UP_TO_DATE,
   persists: PERSIST_LOG,
   byMajority: BY_MAJORITY,
@@ -24,7 +24,7 @@ const CAUSES: Partial<Record<Promised, string>> = {
 };
 
 /** Returns a hint about the log of a failed run, or null. */
-export function logHint(journal: Journal, broken: Promised | undefined): string | null {
+export function logHint(journal: Journal, broken: Guarantee | undefined): string | null {
   // If the test has given no command to start(), a service such as the store may be running on Raft. That service is
   // then the likelier cause, so most hints about the log would mislead.
   if (!journal.hasCommands && broken !== "agrees" && broken !== "sameLogs") return null;
@@ -38,7 +38,7 @@ export function logHint(journal: Journal, broken: Promised | undefined): string 
  * Returns a hint if a server has accepted a request from an older term, or null. That mistake overwrites committed
  * entries, and later looks like a wrong election. Only messages with the fields of Figure 2 reveal it.
  */
-export function staleRequestHint(journal: Journal, broken: Promised | undefined): string | null {
+export function staleRequestHint(journal: Journal, broken: Guarantee | undefined): string | null {
   if (broken !== "keepsCommitted" && broken !== "sameLogs" && broken !== "upToDate") return null;
   const terms = journal.servers.map(() => 0);
   /** The receiver's term when each call arrived. The term in a reply may be a later one. */

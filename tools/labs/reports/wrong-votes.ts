@@ -6,7 +6,7 @@ import { logEndOf, mayChangeLog } from "./refusals.js";
 import { Elections } from "../journal/elections.js";
 import { ofType, type Fact } from "../journal/facts.js";
 import type { Journal } from "../journal/journal.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 
 interface AppendEntries {
   readonly prevLogTerm?: unknown;
@@ -14,7 +14,7 @@ interface AppendEntries {
 }
 
 /** Returns a hint if the latest leader has a vote from a server whose log had a later term than its own, or null. */
-export function wrongVoteHint(journal: Journal, broken: Promised | undefined): string | null {
+export function wrongVoteHint(journal: Journal, broken: Guarantee | undefined): string | null {
   if (broken !== "keepsCommitted" && broken !== "sameLogs") return null;
   const elections = new Elections([...journal.servers.keys()], journal.facts);
   const won = elections.campaigns.findLast(({ isWon }) => isWon);

@@ -69,8 +69,8 @@ async function replay(
     const reply = await twin.handle(dialect.names.methodOf(request.rpc), args).catch(() => null);
     replies.push(reply && dialect.readReply(request.rpc, reply));
   }
-  // A new voter's timers are frozen. They run from here on, so that it can apply entries.
-  twin.thaw();
+  // A new voter's timers are paused. They run from here on, so that it can apply entries.
+  twin.resumeTimers();
   await lab.sleep(APPLY_MS);
   twin.stop();
   return [replies, twin.appliedIndex];

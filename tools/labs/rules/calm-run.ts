@@ -61,7 +61,7 @@ export class CalmRun {
     this.#leader.stop();
     if (this.isCommitted) {
       // Lets the follower's clock run, so that it times out and sends a RequestVote.
-      this.#followers[FOLLOWER]!.thaw();
+      this.#followers[FOLLOWER]!.resumeTimers();
       await until(this.#lab, ELECTION_LIMIT_MS, () => this.lastVoteRequest !== undefined);
     }
     for (const follower of this.#followers) follower.stop();

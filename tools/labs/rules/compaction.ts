@@ -159,7 +159,7 @@ const leadsAfterSnapshot: Rule = {
     // A twin is another instance of the student's Raft, which answers for a peer. `only` names the peers that answer.
     for (const peer of script.peers) await loadTwin(script, peer, LONG_LOG);
     const leader = await elect(script, only(0, 2), LONG_LOG);
-    const index = leader.start();
+    const index = leader.startCommands(1);
     script.check(
       index > LONG_LOG.length,
       `${script.name} has ${LONG_LOG.length} entries, but start() returned index ${index}`,
@@ -167,7 +167,7 @@ const leadsAfterSnapshot: Rule = {
     await leader.expectReplicated(index);
     await leader.expectCommit(index);
     takeSnapshot(script, index);
-    await leader.expectFollowersToApply(leader.start(2));
+    await leader.expectFollowersToApply(leader.startCommands(2));
   },
 };
 

@@ -2,9 +2,12 @@
 // are empty. Unless a test sets the size, the server under test is S1, and its peers are S0 and S2.
 //
 // `script.voters` decides what each peer does with a request for a vote: "answer", "refuse", or "hold" the reply until
-// `release`. `only` names the peers that answer a leader. Their replies come from twins, which are other instances of
-// the student's Raft with paused timers. `script.check` reports a violation of the rule, and `script.require` a failed
-// setup.
+// `release`. `elect` makes the server the leader. Its second argument decides likewise about the leader's
+// AppendEntries, and `only` names the peers that answer those. Their replies come from twins, which are other instances
+// of the student's Raft with paused timers.
+//
+// `script.check` reports a violation of the rule, and shows the calls that follow its message as evidence.
+// `script.require` reports a failed setup.
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Begin, Rule } from "./rule.js";
@@ -137,14 +140,12 @@ const sendsHeartbeats: Rule = {
         `${name} sent a heartbeat with another server's leaderId`,
       );
 
-      // Let the follower's timers run. If it then makes a call, it has timed out.
+      // Let the follower's timers run. A follower makes no calls until it times out.
       const follower = script.twin(peer);
-      const { callCount } = follower;
-      follower.thaw();
-      await script.until(
-        ELECTION_LIMIT_MS,
-        () => follower.callCount > callCount || !script.isLeader || script.term > term,
-      );
+      const callsBefore = follower.callCount;
+      const hasTimedOut = (): boolean => follower.callCount > callsBefore;
+      follower.resumeTimers();
+      await script.until(ELECTION_LIMIT_MS, () => hasTimedOut() || !script.isLeader || script.term > term);
       const election = voteRequestAfter(script, term);
       script.check(
         !election,
@@ -156,7 +157,7 @@ const sendsHeartbeats: Rule = {
         `${name} gave up its leadership of term ${term}, although a majority replies`,
       );
       script.check(
-        follower.callCount === callCount,
+        !hasTimedOut(),
         `S${peer} timed out ${Math.round(script.nowMs - findLast()!.atMs)} ms after ${name}'s last heartbeat${meanwhile}`,
       );
     }
@@ -197,9 +198,12 @@ const outlastsOldRequests: Rule = {
   says: "A request of an older term changes nothing. Neither does a rival's RequestVote in the leader's own term.",
   async play(begin) {
     const script = begin();
-    await append(script, 2);
+    // A heartbeat raises the server's term first, so that there is an older term above 0.
+    const formerTerm = 2;
+    await append(script, formerTerm);
     const { term } = await elect(script, only(0, 2));
-    for (const request of [appendRequest(script, term - 1), voteRequest(2, term - 1), voteRequest(2, term)]) {
+    const rival = 2;
+    for (const request of [appendRequest(script, term - 1), voteRequest(rival, term - 1), voteRequest(rival, term)]) {
       await script.send(request);
       script.check(
         script.isLeader,
@@ -214,21 +218,22 @@ const adoptsTermOfReply: Rule = {
   place: "Figure 2, rules for all servers; §5.1",
   says: "If a reply has a term above currentTerm, a candidate or leader adopts that term and becomes a follower.",
   async play(begin) {
-    const candidate = begin();
-    candidate.voters = () => "hold";
-    const call = await campaign(candidate);
+    const asCandidate = begin();
+    asCandidate.voters = () => "hold";
+    const call = await campaign(asCandidate);
     const voterTerm = call.request.term + FAR_AHEAD;
-    await candidate.release([call], { term: voterTerm, isAccepted: false });
-    await expectFollower(candidate, voterTerm);
+    await asCandidate.release([call], { term: voterTerm, isAccepted: false });
+    await expectFollower(asCandidate, voterTerm);
 
-    const leader = begin();
-    const followerTerm = (await elect(leader, only(0, 2))).term + FAR_AHEAD;
-    await raiseTermOfPeer(leader, 2, followerTerm);
-    const hasReply = await leader.until(ELECTION_LIMIT_MS, () =>
-      leader.calls.some(({ reply }) => reply?.term === followerTerm),
+    const asLeader = begin();
+    const { term } = await elect(asLeader, only(0, 2));
+    const followerTerm = term + FAR_AHEAD;
+    await raiseTermOfPeer(asLeader, 2, followerTerm);
+    const hasReply = await asLeader.until(ELECTION_LIMIT_MS, () =>
+      asLeader.calls.some(({ reply }) => reply?.term === followerTerm),
     );
-    leader.require(hasReply, `${leader.name} sent S2 no heartbeat in 5 s`);
-    await expectFollower(leader, followerTerm);
+    asLeader.require(hasReply, `${asLeader.name} sent S2 no heartbeat in 5 s`);
+    await expectFollower(asLeader, followerTerm);
   },
 };
 

@@ -1,6 +1,7 @@
 // The lab tester's rule tests (see rule.ts) of lab 2B for the receiver of AppendEntries and RequestVote. A log is
-// written as the terms of its entries. `append` sends the server under test the entries that follow index `after`, up
-// to index `upTo`. `load` does the same to set a test up.
+// written as the terms of its entries. `append(script, term, log)` sends the server under test an AppendEntries from a
+// leader of that term with that log. It carries the entries after index `after`, up to index `upTo`. `load` does the
+// same, and requires that the server accepts it.
 import { repeat, type Terms } from "./messages.js";
 import type { Begin, Rule } from "./rule.js";
 import type { Script } from "./script.js";
@@ -47,31 +48,20 @@ const checksConsistency: Rule = {
   says: "If the follower has no entry of prevLogTerm at prevLogIndex, it replies false. That also holds for a heartbeat.",
   async play(begin) {
     // `prefix` is the leader's log up to prevLogIndex.
-    const cases: readonly (readonly [own: Terms, prefix: Terms])[] = [
-      [[], [1]],
-      [
-        [1, 1],
-        [1, 1, 1],
-      ],
-      [
-        [1, 1],
-        [1, 1, 1, 1, 1],
-      ],
-      [[1], [2]],
-      [
-        [1, 1, 2],
-        [1, 1, 3],
-      ],
-      [
-        [1, 1, 3],
-        [1, 1, 2],
-      ],
-      [
-        [1, 2, 2],
-        [1, 3],
-      ],
+    const cases = [
+      // The follower's log ends before prevLogIndex.
+      { own: [], prefix: [1] },
+      { own: [1, 1], prefix: [1, 1, 1] },
+      { own: [1, 1], prefix: [1, 1, 1, 1, 1] },
+      // Its last entry is at prevLogIndex, but has an older or a newer term.
+      { own: [1], prefix: [2] },
+      { own: [1, 1, 2], prefix: [1, 1, 3] },
+      { own: [1, 1, 3], prefix: [1, 1, 2] },
+      // The mismatch is in the middle of its log.
+      { own: [1, 2, 2], prefix: [1, 3] },
     ];
-    for (const [own, prefix] of cases) {
+    for (const { own, prefix } of cases) {
+      // Each case runs with one new entry, and as a heartbeat.
       for (const entries of [[5], []]) {
         const script = begin();
         await load(script, own.at(-1) ?? 1, own);
@@ -144,18 +134,19 @@ const replacesConflicts: Rule = {
   place: "Figure 2, AppendEntries RPC, steps 3 and 4; §5.3",
   says: "If a new entry has the index of an existing one but another term, the follower deletes that entry and all after it, and then appends.",
   async play(begin) {
-    const cases: readonly (readonly [own: Terms, leader: Terms, after: number])[] = [
-      [[1, 1, 2, 2, 2], [1, 1, 3], 2],
-      [[1, 1, 2, 2, 2], [1, 1, 3], 0],
-      [[1, 2, 2], [1, 3, 3, 3], 1],
-      [[1, 1], [2, 2], 0],
-      [[1, 3, 3], [1, 2, 4], 1],
+    const cases = [
+      { own: [1, 1, 2, 2, 2], leader: [1, 1, 3], after: 2 }, // The log shrinks.
+      { own: [1, 1, 2, 2, 2], leader: [1, 1, 3], after: 0 }, // Matching entries precede the conflict.
+      { own: [1, 2, 2], leader: [1, 3, 3, 3], after: 1 }, // The log grows.
+      { own: [1, 1], leader: [2, 2], after: 0 }, // The whole log is replaced.
+      { own: [1, 3, 3], leader: [1, 2, 4], after: 1 }, // The new entry has the older term.
     ];
-    for (const [own, leader, after] of cases) {
+    for (const { own, leader, after } of cases) {
       const script = begin();
       await load(script, own.at(-1)!, own);
       const { isAccepted } = await append(script, 4, leader, { after });
       script.check(isAccepted, `${script.name} refused a request whose previous entry it has`);
+      // The follower must now have each of the leader's entries, and none after them.
       for (let index = leader.length; index > 0; index--) await expectEntry(script, leader.slice(0, index));
       await expectLastEntry(script, leader);
     }
@@ -168,10 +159,10 @@ const refusalKeepsLog: Rule = {
   says: "A follower that replies false, for an older term or for a missing entry, neither stores the request's entries nor commits.",
   async play(begin) {
     const own = [1, 3];
-    for (const [term, leader, after] of [
-      [2, [1, 2, 2], 1], // The term is too old.
-      [4, [1, 3, 3, 4], 3], // The follower lacks index 3.
-    ] as const) {
+    for (const { term, leader, after } of [
+      { term: 2, leader: [1, 2, 2], after: 1 }, // The term is too old.
+      { term: 4, leader: [1, 3, 3, 4], after: 3 }, // The follower lacks index 3.
+    ]) {
       const script = begin();
       await load(script, 3, own);
       await append(script, term, leader, { after });
@@ -181,8 +172,9 @@ const refusalKeepsLog: Rule = {
     // The leaderCommit of a refused request must not commit the follower's conflicting entries.
     const script = begin();
     await load(script, 1, [1, 1]);
-    await append(script, 2, [2, 2], { after: 2, commit: 2 });
-    await expectAppliedAtMost(script, [2, 2], 0);
+    const conflictingLog = [2, 2];
+    await append(script, 2, conflictingLog, { after: 2, commit: 2 });
+    await expectAppliedAtMost(script, conflictingLog, 0);
   },
 };
 
@@ -233,8 +225,12 @@ const commitsOnlyChecked: Rule = {
       for (const after of [2, 1]) {
         const script = begin();
         await load(script, 1, own);
+
+        // The leader has committed index 4, but its request shows only that the logs match up to index 2.
         await load(script, 2, leader, { after, upTo: 2, commit: 4 });
         await expectAppliedAtMost(script, leader, 2);
+
+        // The next request brings the rest.
         await load(script, newTerm(script), leader, { after: 2, commit: 4 });
         await expectApplied(script, leader, 4);
       }

@@ -2,9 +2,9 @@
 // written as the terms of its entries. The test decides the fate of each call to a peer: "answer", "lose", or "hold"
 // the reply until `release`. `only` names the peers that answer, so `only()` loses every call.
 //
-// The peers are twins: other instances of the student's Raft, whose timers are paused. `leader.start(count)` starts
-// that many commands, and returns the index of the last. A leader without a majority may step down, so tests check
-// `isLeader` before they give it commands.
+// The peers are twins: other instances of the student's Raft, whose timers are paused. `startCommands` returns the
+// index of its last command. A leader without a majority may step down, so tests check `isLeader` before they give it
+// commands.
 import { APPLY_MS } from "./calibrate.js";
 import { elect, type Leadership, only } from "./leadership.js";
 import { type Entry, lastIndexOf, type Terms } from "./messages.js";
@@ -31,8 +31,8 @@ function carries({ request }: Call, index: number): boolean {
   return request.rpc === "AppendEntries" && request.prevLogIndex < index && lastIndexOf(request) >= index;
 }
 
-/** Waits until the leader has sent a request whose reply is held, and then loses all its calls. */
-async function holdFirstReplies(script: Script): Promise<Call[]> {
+/** Waits until a reply to the leader is held, and then loses all the leader's calls. Returns the held calls. */
+async function isolateOnceHeld(script: Script): Promise<Call[]> {
   const hasSent = await script.until(ELECTION_LIMIT_MS, () => script.held.length > 0);
   script.require(hasSent, `${script.name} leads, but sent no AppendEntries in 5 s`);
   script.followers = only();
@@ -105,8 +105,8 @@ const commitsAtMajority: Rule = {
       const script = begin({ size });
       const followers = script.peers.slice(-followersNeeded(size));
       const leader = await elect(script, only(...followers));
-      await leader.expectCommit(leader.start());
-      await leader.expectCommit(leader.start(3));
+      await leader.expectCommit(leader.startCommands(1));
+      await leader.expectCommit(leader.startCommands(3));
     }
   },
 };
@@ -118,11 +118,13 @@ const announcesCommit: Rule = {
   async play(begin) {
     const script = begin();
     const leader = await elect(script, only(0, 2));
-    await leader.expectFollowersToApply(leader.start(2));
+    await leader.expectFollowersToApply(leader.startCommands(2));
 
+    // An entry that only a minority stores must not be announced. If the leader has also applied it, its commitIndex is
+    // wrong and not its announcement, which `needsMajority` reports.
     const minority = begin({ size: 5 });
     const minorityLeader = await elect(minority, only(0));
-    const index = minorityLeader.start();
+    const index = minorityLeader.startCommands(1);
     await minority.sleep(APPLY_MS);
     const early = minority.calls.find(({ request }) => "leaderCommit" in request && request.leaderCommit >= index);
     minority.check(
@@ -161,50 +163,57 @@ const needsMajority: Rule = {
       const script = begin({ size });
       const followers = script.peers.slice(0, followersNeeded(size) - 1);
       const leader = await elect(script, only(...followers));
-      leader.start();
+      leader.startCommands(1);
       await leader.expectNoEarlyCommit();
     }
 
-    // The followers drop out one after the other, at indexes of one, two and three digits, which sort differently as
-    // strings.
-    for (const [size, batches] of [
-      [4, [9, 91]],
-      [5, [9, 1, 90]],
-    ] as const) {
-      const script = begin({ size, me: size - 2 });
+    // One follower drops out after each batch of commands. The numbers in matchIndex then differ in length, so they
+    // sort differently as strings.
+    for (const { size, me, batches } of [
+      { size: 4, me: 2, batches: [9, 91] }, // The followers stop at the indexes 9 and 100.
+      { size: 5, me: 3, batches: [9, 1, 90] }, // They stop at 9, 10 and 100.
+    ]) {
+      const script = begin({ size, me });
       const reachable = [...script.peers];
       const leader = await elect(script, (peer) => (reachable.includes(peer) ? "answer" : "lose"));
       for (const count of batches) {
-        const index = leader.start(count);
+        const index = leader.startCommands(count);
         await leader.expectReplicated(index, reachable);
         await leader.expectCommit(index);
         reachable.pop();
       }
-      leader.start(5);
+      leader.startCommands(5);
       await leader.expectNoEarlyCommit();
     }
   },
 };
+
+/** Holds the reply to each AppendEntries that reaches `index`, and answers all other calls. */
+function holdFrom(index: number): Script["followers"] {
+  return (_peer, request) => (request?.rpc === "AppendEntries" && lastIndexOf(request) >= index ? "hold" : "answer");
+}
 
 const countsOnlyWhatWasSent: Rule = {
   title: "a reply confirms only the entries of its request",
   place: "Figure 2, rules for leaders; §5.3",
   says: "After a success, matchIndex is the request's prevLogIndex plus the number of its entries. The log may have grown since it was sent.",
   async play(begin) {
-    // The replies to one request are held while the log grows: to the leader's first, or to one with a later entry.
-    for (const heldRequest of ["first", "later"]) {
+    for (const holdsFirstRequests of [true, false]) {
       const script = begin();
-      const leader = await elect(script, heldRequest === "first" ? () => "hold" : only(0, 2));
-      if (heldRequest === "later") {
-        await leader.expectCommit(leader.start());
-        const index = leader.start();
-        script.followers = (_, request) =>
-          request?.rpc === "AppendEntries" && lastIndexOf(request) >= index ? "hold" : "answer";
+      let leader: Leadership;
+      if (holdsFirstRequests) {
+        leader = await elect(script, () => "hold");
+      } else {
+        // One command is committed, and the replies for the next one are held.
+        leader = await elect(script, only(0, 2));
+        await leader.expectCommit(leader.startCommands(1));
+        const index = leader.startCommands(1);
+        script.followers = holdFrom(index);
       }
 
-      const held = await holdFirstReplies(script);
-      if (script.isLeader) leader.start(2);
-      // The leader gets time to send the new entries, which are lost.
+      // The log grows while the replies are held. The leader gets time to send the new entries, which are lost.
+      const held = await isolateOnceHeld(script);
+      if (script.isLeader) leader.startCommands(2);
       await script.sleep(SEND_MS);
       await script.release(held);
       await leader.expectNoEarlyCommit();
@@ -219,7 +228,7 @@ const retriesLostEntries: Rule = {
   async play(begin) {
     const script = begin();
     const leader = await elect(script, only(0));
-    const index = leader.start(3);
+    const index = leader.startCommands(3);
     await leader.expectCommit(index);
     await script.sleep(APPLY_MS);
     script.transcript.note("S2 has received nothing so far, and is reachable from now on");
@@ -243,19 +252,17 @@ const repairsLogs: Rule = {
   place: "Figure 2, rules for leaders; §5.3, Figure 7",
   says: "After a refusal, the leader lowers nextIndex and tries again, until the follower's log matches. It never changes its own log.",
   async play(begin) {
-    const cases: readonly (readonly [own: Terms, followers: readonly Terms[]])[] = [
-      [
-        [1, 1, 3],
-        [[], [2, 2, 2, 2]],
-      ],
-      [FIGURE_7_LEADER, FIGURE_7_FOLLOWERS],
+    const cases = [
+      // One follower has an empty log, and the other one conflicts from its first entry on.
+      { own: [1, 1, 3], followerLogs: [[], [2, 2, 2, 2]] },
+      { own: FIGURE_7_LEADER, followerLogs: FIGURE_7_FOLLOWERS },
     ];
-    for (const [own, logs] of cases) {
-      const script = begin({ size: logs.length + 1 });
+    for (const { own, followerLogs } of cases) {
+      const script = begin({ size: followerLogs.length + 1 });
       await load(script, 7, own);
-      for (const [i, peer] of script.peers.entries()) await loadTwin(script, peer, logs[i]!);
+      for (const [i, peer] of script.peers.entries()) await loadTwin(script, peer, followerLogs[i]!);
       const leader = await elect(script, () => "answer", own);
-      await leader.expectFollowersToApply(leader.start());
+      await leader.expectFollowersToApply(leader.startCommands(1));
     }
   },
 };
@@ -270,22 +277,23 @@ const survivesLateReplies: Rule = {
     await load(script, 2, own);
     await loadTwin(script, 0, own);
     const leader = await elect(script, (peer) => (peer === 2 ? "hold" : "answer"), own);
-    for (let i = 0; i < 5; i++) await leader.expectCommit(leader.start());
+    for (let i = 0; i < 5; i++) await leader.expectCommit(leader.startCommands(1));
     // S2's replies arrive late: the oldest first, and after the leader has acted on it, the others in reverse order.
     const late = script.held;
     script.followers = only(0, 2);
     await script.release(late.slice(0, 1));
     await script.sleep(APPLY_MS);
     await script.release(late.slice(1).toReversed());
-    await leader.expectFollowersToApply(leader.start());
+    await leader.expectFollowersToApply(leader.startCommands(1));
 
     // Both followers have empty logs, so all their late replies are refusals.
     const second = begin();
     await load(second, 2, own);
     const lonely = await elect(second, () => "hold", own);
-    const index = lonely.start();
+    const index = lonely.startCommands(1);
     await second.until(REACTION_MS, () => second.held.some((call) => carries(call, index)));
-    await second.release(await holdFirstReplies(second));
+    const refusals = await isolateOnceHeld(second);
+    await second.release(refusals);
     await lonely.expectNoEarlyCommit();
   },
 };
@@ -313,15 +321,15 @@ const commitsOwnTermOnly: Rule = {
     await first.until(APPLY_MS, () => leader.majorityIndex >= own.length);
     await first.sleep(APPLY_MS);
     checkOldEntriesWait(first, leader, own);
-    await leader.expectCommit(leader.start());
+    await leader.expectCommit(leader.startCommands(1));
 
     // S0 confirms the old entries only after the leader has appended a new one, which reaches no follower.
     const second = begin();
     await load(second, 3, own);
     await loadTwin(second, 0, own);
     const lonely = await elect(second, (peer) => (peer === 0 ? "hold" : "lose"), own);
-    const held = await holdFirstReplies(second);
-    if (second.isLeader) lonely.start();
+    const held = await isolateOnceHeld(second);
+    if (second.isLeader) lonely.startCommands(1);
     await second.release(held);
     await second.sleep(APPLY_MS);
     checkOldEntriesWait(second, lonely, own);
@@ -336,8 +344,9 @@ const stopsReplicating: Rule = {
     const script = begin();
     await load(script, 2, [1, 1]);
     const leader = await elect(script, () => "hold", [1, 1]);
-    const refusals = await holdFirstReplies(script);
-    if (script.isLeader) leader.start();
+    // The followers' logs are empty, so they refuse. A leader would answer that with a retry.
+    const refusals = await isolateOnceHeld(script);
+    if (script.isLeader) leader.startCommands(1);
     const term = newTerm(script);
     await append(script, term);
     await script.release(refusals);
@@ -348,7 +357,7 @@ const stopsReplicating: Rule = {
 /** Lets the server lead twice. In between, another leader replaces its entries, which only S0 has received. */
 async function leadTwice(script: Script, oldReplies: "answer" | "hold"): Promise<void> {
   const first = await elect(script, (peer) => (peer === 0 ? oldReplies : "lose"));
-  const index = first.start(3);
+  const index = first.startCommands(3);
   await script.until(APPLY_MS, () => script.calls.some((call) => call.to === 0 && carries(call, index)));
   await script.sleep(SEND_MS);
   script.followers = only();
@@ -359,9 +368,10 @@ async function leadTwice(script: Script, oldReplies: "answer" | "hold"): Promise
   await campaign(script);
 
   // Only S2 gets the new entries. They would seem to have a majority if S0's old replies counted.
-  const second = await elect(script, only(2), [term]);
-  const last = second.start(2);
-  await script.until(APPLY_MS, () => second.confirmedBy(2) >= last);
+  const follower = 2;
+  const second = await elect(script, only(follower), [term]);
+  const last = second.startCommands(2);
+  await script.until(APPLY_MS, () => second.confirmedBy(follower) >= last);
   await script.release(script.held);
   await second.expectNoEarlyCommit();
 }

@@ -56,7 +56,7 @@ export class Leadership {
   }
 
   /** Starts commands, and returns the index of the last. */
-  start(count = 1): number {
+  startCommands(count: number): number {
     const { server, name, transcript } = this.#script;
     let last = 0;
     for (let i = 0; i < count; i++) {
@@ -129,7 +129,7 @@ export class Leadership {
     const script = this.#script;
     await this.expectReplicated(index);
     const twins = script.peers.map((peer) => script.twin(peer));
-    for (const twin of twins) twin.thaw();
+    for (const twin of twins) twin.resumeTimers();
     await script.until(ELECTION_LIMIT_MS, () => twins.every((twin) => twin.appliedIndex >= index));
     for (const twin of twins) {
       // The order is checked first. A snapshot that is applied too late lowers appliedIndex, so the next check would

@@ -130,7 +130,7 @@ const savesLeaderLog: Rule = {
   async play(begin) {
     const script = begin();
     const leader = await elect(script, only(0));
-    const index = leader.start(2);
+    const index = leader.startCommands(2);
     await leader.expectCommit(index);
     script.restart();
     script.check(!script.isLeader, `${script.name} claims to be the leader after a restart`);

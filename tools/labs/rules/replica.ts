@@ -66,7 +66,7 @@ export class Replica {
   readonly #onCall: (call: Outgoing) => void;
   /** The number of requests whose handlers are running. */
   #handling = 0;
-  #isFrozen = false;
+  #areTimersPaused = false;
   #isKilled = false;
   #isStopped = false;
 
@@ -99,14 +99,14 @@ export class Replica {
   }
 
   /** From now on its clock runs only while it handles a request, so it answers but starts no election. */
-  freeze(): this {
-    this.#isFrozen = true;
+  pauseTimers(): this {
+    this.#areTimersPaused = true;
     this.#setClock();
     return this;
   }
 
-  thaw(): void {
-    this.#isFrozen = false;
+  resumeTimers(): void {
+    this.#areTimersPaused = false;
     this.#setClock();
   }
 
@@ -141,7 +141,7 @@ export class Replica {
   }
 
   #setClock(): void {
-    const isPaused = this.#isStopped || (this.#isFrozen && this.#handling === 0);
+    const isPaused = this.#isStopped || (this.#areTimersPaused && this.#handling === 0);
     if (!isPaused) {
       this.clock.resume();
     } else if (!this.clock.isPaused) {
@@ -181,11 +181,11 @@ export class Replica {
 }
 
 /**
- * Returns a frozen server with an empty log. It seems to have waited long for a leader, so it grants votes even if it
- * implements leader stickiness (§6).
+ * Returns a server with paused timers and an empty log. It seems to have waited long for a leader, so it grants votes
+ * even if it implements leader stickiness (§6).
  */
 export function newVoter(lab: Lab, options: ReplicaOptions): Replica {
-  const voter = new Replica(lab, options).freeze();
+  const voter = new Replica(lab, options).pauseTimers();
   voter.clock.skip(ELECTION_LIMIT_MS);
   return voter;
 }

@@ -2,7 +2,7 @@
 // plays.
 //
 // The test writes its requests itself. The replies to the server's calls come from twins, which are servers of the same
-// Raft with paused timers ("frozen"), so conflict hints and added RPCs need no support here. The test only decides
+// Raft with paused timers, so conflict hints and added RPCs need no support here. The test only decides
 // whether and when a reply arrives, and may change its term and its vote.
 import type { Persister } from "../../../storage/index.js";
 import { within } from "../deadline.js";
@@ -169,9 +169,9 @@ export class Script {
     this.server = this.#boot(copy);
   }
 
-  /** Returns the frozen server that answers the leader's calls to `peer`. */
+  /** Returns the server that answers the leader's calls to `peer`. Its timers begin paused. */
   twin(peer: number): Replica {
-    const twin = this.#twins.get(peer) ?? new Replica(this.#lab, { me: peer, size: this.size }).freeze();
+    const twin = this.#twins.get(peer) ?? new Replica(this.#lab, { me: peer, size: this.size }).pauseTimers();
     this.#twins.set(peer, twin);
     return twin;
   }

@@ -28,7 +28,7 @@ export const REACTION_MS = 200;
  * of replies.
  */
 export const SEND_MS = 20;
-/** A server does not advance by this many terms through its own elections during a case. */
+/** A test adds this to a term to get one that the server cannot reach through its own elections during the case. */
 export const FAR_AHEAD = 20;
 /** Messages shorten a command to this many characters. */
 const SHOWN_COMMAND_LENGTH = 40;
@@ -100,12 +100,15 @@ export async function loadTwin(script: Script, peer: number, log: Terms): Promis
   script.transcript.note(`S${peer} has the log ${describeLog(log)}`);
 }
 
-/** Sends a heartbeat of `term` to a peer's twin. The server under test learns of that term only from its replies. */
+/**
+ * Sends a heartbeat of `term` to a peer's twin. The server under test learns of that term only when the twin replies to
+ * it.
+ */
 export function raiseTermOfPeer(script: Script, peer: number, term: number): Promise<Answer> {
   return script.send(appendRequest(script, term), peer);
 }
 
-/** Returns the first request for a vote in a term above `term`. */
+/** Returns the first request for a vote in a term above `term`, among `script.calls` from index `firstCall` on. */
 export function voteRequestAfter(script: Script, term: number, firstCall = 0): Call<RequestVote> | undefined {
   const isNewer = ({ request }: Call): boolean => request.rpc === "RequestVote" && request.term > term;
   return script.calls.slice(firstCall).find(isNewer) as Call<RequestVote> | undefined;
@@ -215,6 +218,7 @@ export async function expectApplied(script: Script, log: Terms, index: number): 
   script.check(appliedIndex === index, `index ${index} is committed, but ${describeApplied(script.server)}`);
 }
 
+/** Checks that the server applies nothing beyond `index`, and that what it has applied matches `log`, in order. */
 export async function expectAppliedAtMost(script: Script, log: Terms, index: number): Promise<void> {
   await script.sleep(APPLY_MS);
   const excess = script.server.applied.find((msg) => msg.index > index);
@@ -228,8 +232,10 @@ export function describeApplied({ me, appliedIndex }: Replica): string {
 }
 
 /**
- * Checks that a server has applied each entry once and in order. `entries` has a gap if the leader has added a no-op of
- * its own, whose content is not checked. A wrong order violates `orderRule`, by default the rule under test.
+ * Checks that a server has applied each entry once, in order, and with the content that it has in `entries`. An entry
+ * that is undefined there, such as a leader's no-op, may have any content.
+ *
+ * A wrong content violates the rule under test. So does a wrong order, unless the caller names another `orderRule`.
  */
 export function checkOrder(
   script: Script,
@@ -238,6 +244,10 @@ export function checkOrder(
   orderRule?: Statement,
 ): void {
   const name = `S${server.me}`;
+  const checkInOrder = (holds: boolean, message: string): void => {
+    if (!holds) throw new RuleViolation(message, orderRule);
+  };
+
   let position = server.restoredIndex;
   for (const msg of server.applied) {
     const { index } = msg;
@@ -245,18 +255,16 @@ export function checkOrder(
     if (msg.type === "snapshot") {
       // A server may begin with its stored snapshot, although the service has restored that already.
       const isStored = msg === server.applied[0] && index === position;
-      const isInOrder = index > position || isStored;
-      if (!isInOrder) {
-        throw new RuleViolation(`${name} applied a snapshot at index ${index} after index ${position}`, orderRule);
-      }
+      checkInOrder(
+        index > position || isStored,
+        `${name} applied a snapshot at index ${index} after index ${position}`,
+      );
       script.check(
         indexOfSnapshot(msg.snapshot) === index,
         `${name} applied other bytes than those of the snapshot at index ${index}`,
       );
     } else {
-      if (index !== position + 1) {
-        throw new RuleViolation(`${name} applied index ${index} when index ${position + 1} was next`, orderRule);
-      }
+      checkInOrder(index === position + 1, `${name} applied index ${index} when index ${position + 1} was next`);
       const command = describeData(msg.command, SHOWN_COMMAND_LENGTH);
       script.check(
         !entry || msg.command === entry.command,
@@ -274,7 +282,8 @@ export function checkOrder(
 /** Restarts the server with what it had stored when it sent `message`, and checks that it knows `term`. */
 export async function expectTermAfterRestart(script: Script, message: Answer | Call, term: number): Promise<void> {
   script.restart(message.disk);
-  // A server may load its state asynchronously, so the test asks it instead of reading getState().
+  // A server may load its state asynchronously, so the test asks it instead of reading getState(). The request has an
+  // older term, because one of `term` would teach that term to a server which has forgotten it.
   const reply = await append(script, term - 1);
   script.check(
     reply.term >= term,

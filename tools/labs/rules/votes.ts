@@ -18,7 +18,10 @@ import {
   voteRequestAfter,
 } from "./steps.js";
 
-/** So many equal timeouts in a row do not happen by chance, even if a coarse ticker leaves only two values. */
+/**
+ * A timeout counts as not random after this many equal ones in a row. The number is high, because a server that checks
+ * its timer only rarely may show just two different timeouts.
+ */
 const EQUAL_TIMEOUTS = 25;
 
 const startsElection: Rule = {
@@ -29,8 +32,9 @@ const startsElection: Rule = {
     for (const me of [1, 0]) {
       const script = begin({ size: 4, me });
       const { name, peers, calls } = script;
-      // The term before the first election. A server that has already made a call began that election in makeRaft.
-      const term = script.server.callCount > 0 ? 0 : script.term;
+      // A server may begin its first election while it is created. `calls` lists those requests only a moment later.
+      const isAlreadyCandidate = script.server.callCount > 0;
+      const termBefore = isAlreadyCandidate ? 0 : script.term;
       script.voters = () => "hold";
       script.check(!script.isLeader, `${name} claims to be the leader when it starts`);
       script.check(await script.until(ELECTION_LIMIT_MS, () => calls.length > 0), `${name} sent no RequestVote in 5 s`);
@@ -40,8 +44,8 @@ const startsElection: Rule = {
         return script.check(false, `${name} sent ${request.rpc} before any election`, first);
       }
       script.check(
-        request.term > term,
-        `${name} was in term ${term}, and requested votes in term ${request.term}`,
+        request.term > termBefore,
+        `${name} was in term ${termBefore}, and requested votes in term ${request.term}`,
         first,
       );
       script.check(
@@ -83,6 +87,8 @@ const retriesElection: Rule = {
     const script = begin();
     script.voters = () => "hold";
     const elections = [await campaign(script)];
+
+    // Two different times between elections suffice to show that the timeout is random.
     const gaps = new Set<number>();
     while (gaps.size < 2 && elections.length <= EQUAL_TIMEOUTS) {
       const last = elections.at(-1)!;
@@ -94,7 +100,8 @@ const retriesElection: Rule = {
       elections.push(next!);
     }
     const message = `${script.name} started ${EQUAL_TIMEOUTS} elections in a row exactly ${[...gaps][0]} ms apart`;
-    script.check(gaps.size > 1, message, ...elections.slice(1, 4));
+    const examplesForReport = elections.slice(1, 4);
+    script.check(gaps.size > 1, message, ...examplesForReport);
   },
 };
 
@@ -138,7 +145,8 @@ const refusesOldVoteRequest: Rule = {
     for (const hasVoted of [false, true]) {
       const script = begin();
       if (hasVoted) await campaign(script);
-      // The older term, `term - 1`, is thus also one in which the server has not voted for itself.
+      // The server must not have voted for itself in the older term either, or it would have another reason to refuse.
+      // So both `term` and `term - 1` are new to it.
       const term = newTerm(script) + 1;
       await script.send(hasVoted ? voteRequest(2, term) : appendRequest(script, term));
       const reply = await script.send(voteRequest(2, term - 1));
@@ -167,16 +175,17 @@ async function expectRefusal(script: Script, rival: number, term: number, chosen
 }
 
 /**
- * Checks that a vote outlasts a heartbeat. A server with leader stickiness (§6) refuses any rival while it hears from a
- * leader, whatever its votedFor is. So the rival asks again once the server has timed out. The server's pre-votes are
- * lost, so that a server with pre-vote stays in the term.
+ * Checks that the server still refuses a rival after a heartbeat. The rival asks twice: at once, and after the server's
+ * election timeout. Until then, a server with leader stickiness (§6) refuses any rival, even if it has lost its vote.
  */
 async function expectLastingRefusal(script: Script, rival: number, term: number, chosen: string): Promise<void> {
   await expectRefusal(script, rival, term, chosen);
-  const { callCount } = script.server;
+
+  // A server with pre-vote stays in the term when it times out, as long as its pre-votes are lost.
   script.preVotes = "lose";
+  const callsBefore = script.server.callCount;
   // A follower makes no calls until it times out.
-  const hasTimedOut = (): boolean => script.server.callCount > callCount;
+  const hasTimedOut = (): boolean => script.server.callCount > callsBefore;
   await script.until(ELECTION_LIMIT_MS, hasTimedOut);
   if (script.term === term) await expectRefusal(script, rival, term, chosen);
 }
@@ -211,12 +220,14 @@ const votesForItself: Rule = {
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate sets votedFor to itself, and keeps that vote for the whole term, even if it becomes a follower.",
   async play(begin) {
+    const rival = 2;
+    // The server also runs as S0, because some solutions mistake a votedFor of 0 for no vote.
     for (const me of [1, 0]) {
       const script = begin({ size: 5, me });
       const { term } = (await campaign(script)).request;
-      await expectRefusal(script, 2, term, "itself");
+      await expectRefusal(script, rival, term, "itself");
       await append(script, term);
-      await expectLastingRefusal(script, 2, term, "itself");
+      await expectLastingRefusal(script, rival, term, "itself");
     }
   },
 };

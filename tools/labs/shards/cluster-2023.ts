@@ -1,105 +1,30 @@
-// The lab tester's clusters for the sharding labs 4A and 4B: a configuration service of three servers, and three groups
-// that follow its configurations.
+// The lab tester's cluster for the sharding lab 4B: three replica groups, which follow the configurations of a
+// configuration service (ctrler-cluster.ts).
+//
+// A `ShardClient` is one party's set of simulated connections to the groups. Each clerk has one. So has each shard
+// server, because it calls the configuration service and other groups.
 
-import type { ClientEnd } from "../../../labrpc/internal.js";
-import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
-import { describeData, HistoryRecorder } from "../../../sim/internal.js";
-import { shuffled } from "../../sweep/index.js";
+import type { ShardConfig } from "../../../shards/internal.js";
+import { HistoryRecorder } from "../../../sim/internal.js";
 import type { Clerk, KVServer } from "../contract.js";
-import { LabClerk } from "../clusters/kv-cluster.js";
+import type { ServiceCluster } from "../clusters/service-cluster.js";
+import { LabClerk } from "../clusters/lab-clerk.js";
 import { checkValue } from "../checks/kv-checks.js";
 import type { Lab, LabError } from "../lab.js";
 import { assertLinearizable } from "../checks/linearizable.js";
-import type { ServiceCluster } from "../clusters/service-cluster.js";
 import { randomText } from "../values.js";
-import { CONFIG_STORE, type ShardClient } from "./client.js";
+import type { ShardClient } from "./client.js";
 import { check } from "./config-checks.js";
-import { SHARD_COUNT_2023, shardOfKey2023, type ConfigClerk, type ShardClerkOptions } from "./contract-2023.js";
+import { SHARD_COUNT_2023, shardOfKey2023, type ShardClerkOptions } from "./contract-2023.js";
 import { noteSteps } from "./controller.js";
-import { GROUP_SIZE, groupNamed, Groups, type StartServer } from "./groups.js";
+import { type CtrlerClerk, CtrlerCluster } from "./ctrler-cluster.js";
+import { groupNamed, type Groups, type StartServer } from "./groups.js";
 import { ShardError } from "./history.js";
 import type { ClientExtras, Mover } from "./solutions.js";
 import { GENEROUS_MS, holdsWithin, startTask } from "./waiting.js";
 
 /** The names of the groups that the tests call 0, 1 and 2. */
 export const GROUPS = ["100", "101", "102"];
-
-/** The value of maxRaftState that turns snapshots off. */
-const NO_SNAPSHOTS = -1;
-
-/** A clerk of the configuration service under test. The configurations that it returns are checked. */
-export class CtrlerClerk {
-  readonly #clerk: ConfigClerk;
-  readonly #groups: Groups;
-
-  constructor(clerk: ConfigClerk, groups: Groups) {
-    this.#clerk = clerk;
-    this.#groups = groups;
-  }
-
-  async query(number?: number): Promise<ShardConfig> {
-    const config = await this.#clerk.query(number);
-    const { shards, groups } = (config as Partial<ShardConfig> | undefined) ?? {};
-    check(
-      Array.isArray(groups) && Array.isArray(shards) && shards.length === SHARD_COUNT_2023,
-      `query(${number ?? ""}) returned ${describeData(config, 60)}, expected a ShardConfig of ${SHARD_COUNT_2023} shards`,
-    );
-    // The history fails the test if another configuration had the same number.
-    this.#groups.history.stored(config);
-    return structuredClone(config);
-  }
-
-  join(...groups: ShardGroup[]): Promise<void> {
-    return this.#clerk.join(structuredClone(groups));
-  }
-
-  leave(...names: (string | number)[]): Promise<void> {
-    return this.#clerk.leave(names.map(String));
-  }
-
-  move(shard: number, name: number): Promise<void> {
-    return this.#clerk.move(shard, String(name));
-  }
-}
-
-/** The three servers of the configuration service, without snapshots. */
-export class CtrlerCluster {
-  readonly groups: Groups;
-  readonly #lab: Lab;
-
-  private constructor(lab: Lab) {
-    this.#lab = lab;
-    // The report of a failure gives the student this advice if no group has a leader.
-    const advice = 'If your Raft is unfinished, import makeRaft from "kvraft/labs" in configsrv.ts and shardsrv.ts.';
-    this.groups = new Groups(lab, shardOfKey2023, advice);
-    const { startConfigServer } = lab.subject.solutions;
-    // Unlike a shard server, a configuration server is not told its group.
-    const startServer: StartServer = ({ group: _group, ...options }) => startConfigServer(options);
-    this.groups.create(CONFIG_STORE, startServer, NO_SNAPSHOTS);
-  }
-
-  /** Resolves once the service answers. */
-  static async start(lab: Lab): Promise<CtrlerCluster> {
-    const cluster = new CtrlerCluster(lab);
-    await cluster.makeClerk().query();
-    return cluster;
-  }
-
-  get servers(): ServiceCluster<KVServer> {
-    return this.groups.cluster(CONFIG_STORE);
-  }
-
-  /** Returns the endpoints with which `client` reaches this service, in random order. */
-  endsFor(client: ShardClient): ClientEnd[] {
-    return shuffled(this.#lab.random, GROUP_SIZE).map((server) => client.endTo(CONFIG_STORE, server));
-  }
-
-  makeClerk(): CtrlerClerk {
-    const { subject, runtime } = this.#lab;
-    const ends = this.endsFor(this.groups.makeClient());
-    return new CtrlerClerk(subject.solutions.makeConfigClerk(ends, { runtime }), this.groups);
-  }
-}
 
 export interface ShardKVOptions {
   readonly maxRaftState: number;
@@ -110,6 +35,7 @@ export interface ShardKVOptions {
  * Three groups that all run from the start. Every operation of a clerk is checked for linearizability after the run.
  */
 export class ShardKVCluster {
+  /** The three replica groups and the configuration service, each with its own network. */
   readonly groups: Groups;
   readonly ctrlers: CtrlerCluster;
   readonly admin: CtrlerClerk;
@@ -120,8 +46,15 @@ export class ShardKVCluster {
   readonly #lab: Lab;
   readonly #maxRaftState: number;
   readonly #operations: HistoryRecorder;
-  /** The client that moves shards in kvraft's own solution. A student's groups move them themselves, and have none. */
+  /**
+   * A student's groups move their shards themselves, and then this is undefined. The suite also runs on this package's
+   * sharded store, in which a background client, the mover, does that.
+   */
   readonly #mover: Mover | undefined;
+
+  static async start(lab: Lab, options: ShardKVOptions): Promise<ShardKVCluster> {
+    return new ShardKVCluster(lab, await CtrlerCluster.start(lab), options);
+  }
 
   private constructor(lab: Lab, ctrlers: CtrlerCluster, { maxRaftState, unreliable = false }: ShardKVOptions) {
     this.#lab = lab;
@@ -150,8 +83,8 @@ export class ShardKVCluster {
     const client = this.groups.makeClient();
     // Reports show the server's requests about a shard as the steps of that shard's move.
     noteSteps(client, `group ${options.group}`, this.groups.history);
-    const outside = { configServers: this.ctrlers.endsFor(client), endsOf: client.endsOf };
-    const server = this.#lab.subject.solutions.startShardServer({ ...options, ...outside });
+    const endpoints = { configServers: this.ctrlers.endsFor(client), endsOf: client.endsOf };
+    const server = this.#lab.subject.solutions.startShardServer({ ...options, ...endpoints });
     const kill = (): void => {
       client.kill();
       server.kill();
@@ -161,21 +94,19 @@ export class ShardKVCluster {
 
   #optionsOf(client: ShardClient, ctrlers = this.ctrlers): ShardClerkOptions & ClientExtras {
     const { endsOf, signal } = client;
-    // A client reaches only the servers of its own `Groups`, so another configuration service needs one of its own.
-    const configServers = ctrlers.endsFor(ctrlers === this.ctrlers ? client : ctrlers.groups.makeClient());
+    // `client` reaches only this cluster, so another cluster's configuration service needs a second client.
+    const configClient = ctrlers === this.ctrlers ? client : ctrlers.groups.makeClient();
+    const configServers = ctrlers.endsFor(configClient);
     return { configServers, endsOf, runtime: this.#lab.runtime, signal, history: this.groups.history };
-  }
-
-  static async start(lab: Lab, options: ShardKVOptions): Promise<ShardKVCluster> {
-    return new ShardKVCluster(lab, await CtrlerCluster.start(lab), options);
   }
 
   /** Creates a clerk of these groups. With `ctrlers` it takes its configurations from another service. */
   makeClerk(ctrlers = this.ctrlers): Clerk {
     const client = this.groups.makeClient();
-    const routed = this.#lab.subject.solutions.makeShardClerk(this.#optionsOf(client, ctrlers));
-    // `LabClerk` records each operation for the linearizability check. It need not count, because `operation` does.
-    const clerk = new LabClerk(routed, this.#operations, client.number, () => {});
+    const underTest = this.#lab.subject.solutions.makeShardClerk(this.#optionsOf(client, ctrlers));
+    // `LabClerk` records each operation for the linearizability check.
+    const clerk = new LabClerk(underTest, this.#operations, client.number, () => {});
+    // `groups.operation` counts it, and tracks it so that the report of a failure can name its shard.
     return {
       get: (key) => this.groups.operation(client, "get", key, clerk.get(key)),
       put: (key, value) => this.groups.operation(client, "put", key, clerk.put(key, value)),
@@ -196,6 +127,10 @@ export class ShardKVCluster {
     return this.admin.query();
   }
 
+  serversOf(group: number): ServiceCluster<KVServer> {
+    return this.groups.cluster(GROUPS[group] as string);
+  }
+
   shutdown(...groups: number[]): void {
     this.groups.shutdown(...namesOf(groups));
   }
@@ -207,11 +142,16 @@ export class ShardKVCluster {
   /** Waits until the shards, by default all, are served by their owners in the newest configuration. */
   async untilMoved(shards?: readonly number[]): Promise<void> {
     const { shards: owners } = await this.admin.query();
-    const arrivals = (shards ?? [...owners.keys()]).map((shard) => {
-      return { shard, ...startTask(this.#lab, () => this.#untilServed(shard, owners[shard] as string)) };
+    const awaited = shards ?? [...owners.keys()];
+    const arrivals = awaited.map((shard) => {
+      const task = startTask(this.#lab, () => this.#untilServed(shard, owners[shard] as string));
+      return { shard, task };
     });
-    const findLateShard = (): number | undefined => arrivals.find((arrival) => !arrival.isDone())?.shard;
-    if (await holdsWithin(this.#lab, GENEROUS_MS, () => findLateShard() === undefined)) return;
+
+    const findLateShard = (): number | undefined => arrivals.find(({ task }) => !task.isDone())?.shard;
+    const haveAllArrived = await holdsWithin(this.#lab, GENEROUS_MS, () => findLateShard() === undefined);
+    if (haveAllArrived) return;
+    // "servesOthers" is the guarantee that a shard is served, whatever happens to other shards and groups.
     throw new ShardError(
       findLateShard() as number,
       `it has not reached its owner after ${GENEROUS_MS / 1000} s`,
@@ -241,8 +181,8 @@ export class ShardKVCluster {
     this.values.set(key, value);
   }
 
-  /** Puts random values of `length` characters into the keys "0", "1" and so on. */
-  async putAll(length: number, count = 10): Promise<void> {
+  /** Puts random values of `length` characters into `count` keys: "0", "1" and so on. */
+  async putAll({ length, count = 10 }: { readonly length: number; readonly count?: number }): Promise<void> {
     for (let i = 0; i < count; i++) await this.put(String(i), randomText(this.#lab.random, length));
   }
 

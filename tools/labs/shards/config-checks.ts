@@ -2,12 +2,12 @@
 
 import type { ShardConfig } from "../../../shards/internal.js";
 import { LabError } from "../lab.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 import { ShardError } from "./history.js";
 import { nameOfGroup } from "./steps.js";
 
 /** Fails the test with `message` unless `condition` holds. */
-export function check(condition: boolean, message: string, broken?: Promised): asserts condition {
+export function check(condition: boolean, message: string, broken?: Guarantee): asserts condition {
   if (!condition) throw new LabError(message, broken);
 }
 

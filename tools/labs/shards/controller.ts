@@ -56,7 +56,7 @@ export class LabController implements ShardCtrler {
   }
 
   initConfig(config: ShardConfig): Promise<void> {
-    this.#history.stored(config);
+    this.#history.noteStored(config);
     return this.client.whileAlive(this.#controller.initConfig(structuredClone(config)));
   }
 
@@ -70,12 +70,12 @@ export class LabController implements ShardCtrler {
     if (config.number < newest) {
       throw new LabError(`the current configuration went back from number ${newest} to ${config.number}`, "oneConfig");
     }
-    this.#history.stored(config);
+    this.#history.noteStored(config);
     return config;
   }
 
   changeConfigTo(config: ShardConfig): Promise<void> {
-    this.#history.proposed(config);
+    this.#history.noteProposed(config);
     return this.client.whileAlive(this.#controller.changeConfigTo(structuredClone(config)));
   }
 

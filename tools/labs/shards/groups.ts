@@ -6,7 +6,7 @@ import type { ShardGroup } from "../../../shards/internal.js";
 import type { KVServer } from "../contract.js";
 import type { Journal } from "../journal/journal.js";
 import { checkSizes } from "../checks/kv-checks.js";
-import { journalApplied } from "../clusters/kv-cluster.js";
+import { journalApplied } from "../clusters/journal-applied.js";
 import type { Lab } from "../lab.js";
 import { ServiceCluster } from "../clusters/service-cluster.js";
 import { LAB_SIZES, type Extras } from "../subjects.js";

@@ -6,7 +6,7 @@ import { getOrMake, type Clock } from "../../../runtime/index.js";
 import type { ShardConfig } from "../../../shards/internal.js";
 import { LabError } from "../lab.js";
 import { NotLinearizableError } from "../checks/linearizable.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 import { nameOfGroup, type Step } from "./steps.js";
 
 const SHOWN_OWNERS = 6;
@@ -18,7 +18,7 @@ const KEPT_STEPS = 400;
 export class ShardError extends LabError {
   readonly shard: number;
 
-  constructor(shard: number, message: string, broken?: Promised) {
+  constructor(shard: number, message: string, broken?: Guarantee) {
     super(`shard ${shard}: ${message}`, broken);
     this.shard = shard;
   }
@@ -51,12 +51,12 @@ export class ShardHistory {
   }
 
   /** Notes a configuration that a controller was asked to change to. */
-  proposed(config: ShardConfig): void {
+  noteProposed(config: ShardConfig): void {
     this.#proposed = config;
   }
 
   /** Notes a configuration that a query returned. @throws LabError if another one had the same number. */
-  stored(config: ShardConfig): void {
+  noteStored(config: ShardConfig): void {
     checkSame(
       getOrMake(this.#stored, config.number, () => structuredClone(config)),
       config,

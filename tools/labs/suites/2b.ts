@@ -1,5 +1,6 @@
 // The lab tester's suite for MIT 6.824's lab 2B: Raft's log replication. `cluster.one(command, n, retry)` proposes a
-// command, and waits until n servers have applied it.
+// command, and waits until n servers have applied it. The second argument of a `LabError`, such as "byMajority", names
+// the violated guarantee (guarantees.ts).
 
 import type { Value } from "../checks/commit-record.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
@@ -46,9 +47,8 @@ suite2B.test("RPC byte count (2B)", async (lab) => {
     sent += command.length;
   }
   const used = cluster.net.getTotalBytes() - before;
-  // Each command goes to each follower about once: 2 x 50,000 bytes and our framing. MIT's test allows a third copy and
-  // 50,000 bytes more. That limit depends on the size of the commands and not on their encoding, so it applies here
-  // unchanged.
+  // Each command needs to go to each of the two followers once. The limit, which is that of MIT's test, allows a third
+  // copy, and 50,000 bytes for the other fields and for heartbeats.
   const limit = servers * sent + 50_000;
   if (used > limit) throw new LabError(`too many RPC bytes: used ${used}, expected at most ${limit}`, "thrifty");
 });
@@ -202,15 +202,14 @@ suite2B.test("leader backs up quickly over incorrect follower logs (2B)", async 
   for (const i of trio) cluster.connect(i);
   await agreeFifty();
   const leader2 = await cluster.checkOneLeader();
-  // `other` is one of the trio's two followers.
-  const other = leader2 === trio[0] ? (leader2 + 1) % servers : trio[0]!;
-  cluster.disconnect(other);
+  const follower = trio.find((i) => i !== leader2)!;
+  cluster.disconnect(follower);
   proposeFifty(leader2);
   await lab.sleep(ELECTION_MS / 2);
 
-  // Only `other` can now be elected. It must replace the long, conflicting logs of the first pair with its own.
+  // Only `follower` can now be elected. It must replace the long, conflicting logs of the first pair with its own.
   for (const i of cluster.all) cluster.disconnect(i);
-  for (const i of [...pair, other]) cluster.connect(i);
+  for (const i of [...pair, follower]) cluster.connect(i);
   await agreeFifty();
   for (const i of cluster.all) cluster.connect(i);
   await cluster.one(randomCommand(lab.random), servers, true);
@@ -220,6 +219,8 @@ suite2B.test("leader backs up quickly over incorrect follower logs (2B)", async 
 const STARTED_COMMANDS = 12;
 /** The limit of MIT's test for those commands. */
 const MAX_AGREEMENT_RPCS = 42;
+/** The limit of MIT's test for one idle second: 20 for each of three servers. */
+const MAX_IDLE_RPCS = 60;
 
 /** RPCs that reached a handler of any server. */
 function rpcs(cluster: RaftCluster): number {
@@ -232,21 +233,21 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
   const before = rpcs(cluster);
   const { index: first, term, isLeader } = cluster.start(leader, 1);
   if (!isLeader) return null;
-  const commands: number[] = [];
-  for (let i = 1; i < STARTED_COMMANDS; i++) {
+
+  const expected = new Map<number, number>();
+  const last = first + STARTED_COMMANDS - 1;
+  for (let index = first + 1; index <= last; index++) {
     const command = randomCommand(lab.random);
-    commands.push(command);
+    expected.set(index, command);
     const started = cluster.start(leader, command);
     if (!started.isLeader || started.term !== term) return null;
-    if (started.index !== first + i) {
-      throw new LabError(`start() gave index ${started.index}, not ${first + i}`, "indices");
-    }
+    if (started.index !== index) throw new LabError(`start() gave index ${started.index}, not ${index}`, "indices");
   }
 
-  for (let i = 1; i < STARTED_COMMANDS - 1; i++) {
-    const command = await cluster.wait(first + i, cluster.servers, term);
+  for (let index = first + 1; index < last; index++) {
+    const command = await cluster.wait(index, cluster.servers, term);
     if (command === null) return null;
-    if (command !== commands[i - 1]) throw new LabError(`${command} at ${first + i}, expected ${commands[i - 1]}`);
+    if (command !== expected.get(index)) throw new LabError(`${command} at ${index}, expected ${expected.get(index)}`);
   }
   if (cluster.all.some((i) => cluster.raft(i).getState().term !== term)) return null;
   return rpcs(cluster) - before;
@@ -255,9 +256,9 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
 suite2B.test("RPC counts aren't too high (2B)", async (lab) => {
   const cluster = new RaftCluster(lab, { servers: 3 });
   await cluster.checkOneLeader();
-  const elected = rpcs(cluster);
-  if (elected > 30 || elected < 1) {
-    throw new LabError(`${elected} RPCs to elect the first leader, expected 1 to 30`, "thrifty");
+  const electionRpcs = rpcs(cluster);
+  if (electionRpcs > 30 || electionRpcs < 1) {
+    throw new LabError(`${electionRpcs} RPCs to elect the first leader, expected 1 to 30`, "thrifty");
   }
   for (let attempt = 0; attempt < TRIES; attempt++) {
     if (attempt > 0) await lab.sleep(PAUSE_BEFORE_RETRY_MS);
@@ -273,7 +274,9 @@ suite2B.test("RPC counts aren't too high (2B)", async (lab) => {
     const before = rpcs(cluster);
     await lab.sleep(ELECTION_MS);
     const idle = rpcs(cluster) - before;
-    if (idle > 3 * 20) throw new LabError(`${idle} RPCs in a second of idleness, expected at most 60`, "thrifty");
+    if (idle > MAX_IDLE_RPCS) {
+      throw new LabError(`${idle} RPCs in a second of idleness, expected at most ${MAX_IDLE_RPCS}`, "thrifty");
+    }
     return;
   }
   throw new LabError("the term changed too often");

@@ -3,7 +3,7 @@
 
 import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
 import type { Lab } from "../lab.js";
-import { type CtrlerClerk, CtrlerCluster } from "../shards/cluster-2023.js";
+import { type CtrlerClerk, CtrlerCluster } from "../shards/ctrler-cluster.js";
 import { check, checkConfig, checkMinimalMoves, checkServers } from "../shards/config-checks.js";
 import { checkSame, ShardError } from "../shards/history.js";
 import { Suite } from "../test.js";

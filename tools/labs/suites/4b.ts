@@ -1,8 +1,8 @@
 // The lab tester's suite for MIT 6.824's lab 4B, the sharded store. Three groups, numbered 0 to 2, join and leave
 // while clerks use ten shards. After each test, all operations are checked for linearizability.
 //
-// Unlike the course's suite, this one waits up to 20 s for shards before it shuts down their old group. Its test with
-// restarts pauses 25 ms between appends.
+// Unlike the course's suite, this one waits up to 20 s for shards before it shuts down their old group. It also
+// pauses 25 ms between the appends of "concurrent configuration change and restart".
 
 import type { Clerk } from "../contract.js";
 import type { Lab } from "../lab.js";
@@ -14,6 +14,9 @@ import { Suite } from "../test.js";
 import { randomText } from "../values.js";
 
 export const suite4B = new Suite("4B");
+
+/** The value of maxRaftState that turns snapshots off. */
+const NO_SNAPSHOTS = -1;
 
 /** Declares a test. The course checks the sizes of logs and snapshots at the end of three tests, and here all do. */
 function test(
@@ -28,7 +31,10 @@ function test(
   });
 }
 
-/** Starts a get of each key with a clerk of its own, and checks that exactly the five keys of group 0 are answered. */
+/**
+ * Starts a get of each key with a clerk of its own, and checks that exactly the five keys of group 0 are answered.
+ * Returns all the gets, of which the other five are still pending.
+ */
 async function checkHalfServed(lab: Lab, cluster: ShardKVCluster, makeClerk: () => Clerk): Promise<Probe[]> {
   const served = shardsOf(await cluster.admin.query(), GROUPS[0] as string);
   check(served.length === 5, `group 0 owns ${served.length} shards, expected 5`);
@@ -40,7 +46,10 @@ async function checkHalfServed(lab: Lab, cluster: ShardKVCluster, makeClerk: () 
   return probes;
 }
 
-/** Runs one client for each key, which repeats `step` until `schedule` has finished. */
+/**
+ * Runs one client for each key, which repeats `step` until `schedule` has finished. The network then becomes reliable,
+ * so that the last steps finish soon.
+ */
 async function withClients(
   lab: Lab,
   cluster: ShardKVCluster,
@@ -67,7 +76,7 @@ async function withAppenders(
   { length, pauseMs }: { readonly length: number; readonly pauseMs: number },
   schedule: () => Promise<void>,
 ): Promise<void> {
-  await cluster.putAll(length);
+  await cluster.putAll({ length });
   const append = async (clerk: Clerk, key: string): Promise<void> => {
     await cluster.append(key, length, clerk);
     await lab.sleep(pauseMs);
@@ -76,10 +85,10 @@ async function withAppenders(
   await cluster.checkAllKeys();
 }
 
-test("static shards", { maxRaftState: -1 }, async (lab, cluster) => {
+test("static shards", { maxRaftState: NO_SNAPSHOTS }, async (lab, cluster) => {
   await cluster.join(0);
   await cluster.join(1);
-  await cluster.putAll(20);
+  await cluster.putAll({ length: 20 });
   await cluster.checkAllKeys();
   await cluster.untilMoved();
   cluster.shutdown(1);
@@ -89,19 +98,20 @@ test("static shards", { maxRaftState: -1 }, async (lab, cluster) => {
   await cluster.checkAllKeys();
 });
 
-test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
+test("rejection", { maxRaftState: NO_SNAPSHOTS }, async (lab, cluster) => {
   await cluster.join(0);
   await cluster.untilMoved();
   await cluster.join(1);
-  await cluster.putAll(20);
+  await cluster.putAll({ length: 20 });
   await cluster.checkAllKeys();
   await cluster.untilMoved();
-  // A second configuration service believes that group 0 owns every shard. It has groups of its own, so it leaves ours
-  // alone.
-  const other = await ShardKVCluster.start(lab, { maxRaftState: -1 });
+
+  // The clerks below get a wrong configuration, in which group 0 owns every shard. It comes from a second cluster that
+  // only group 0 has joined. They send their requests to the first cluster, whose group 0 must reject half of them.
+  const other = await ShardKVCluster.start(lab, { maxRaftState: NO_SNAPSHOTS });
   await other.join(0);
   await other.untilMoved();
-  const { network } = cluster.groups.cluster(GROUPS[0] as string);
+  const { network } = cluster.serversOf(0);
   const before = network.getTotalCount();
   await checkHalfServed(lab, cluster, () => cluster.makeClerk(other.ctrlers));
   // `checkHalfServed` has watched the five rejected clerks for 2 s. The course's clerk pauses for 100 ms after a
@@ -110,9 +120,9 @@ test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
   check(calls <= 1000, `group 0 got ${calls} calls in 2 s, so the rejected clerks do not pause`);
 });
 
-test("join then leave", { maxRaftState: -1 }, async (lab, cluster) => {
+test("join then leave", { maxRaftState: NO_SNAPSHOTS }, async (lab, cluster) => {
   await cluster.join(0);
-  await cluster.putAll(5);
+  await cluster.putAll({ length: 5 });
   await cluster.checkAllKeys();
   await cluster.join(1);
   await cluster.checkAndAppend(5);
@@ -125,7 +135,7 @@ test("join then leave", { maxRaftState: -1 }, async (lab, cluster) => {
 
 test("snapshots, join, and leave", { maxRaftState: 1000 }, async (lab, cluster) => {
   await cluster.join(0);
-  await cluster.putAll(20, 30);
+  await cluster.putAll({ length: 20, count: 30 });
   await cluster.checkAllKeys();
   await cluster.join(1);
   await cluster.join(2);
@@ -143,11 +153,11 @@ test("snapshots, join, and leave", { maxRaftState: 1000 }, async (lab, cluster) 
 });
 
 test("servers miss configuration changes", { maxRaftState: 1000 }, async (lab, cluster) => {
-  const groups = GROUPS.map((name) => cluster.groups.cluster(name));
+  const groups = [0, 1, 2].map((group) => cluster.serversOf(group));
   const firstServer = 0;
   const secondServer = 1;
   await cluster.join(0);
-  await cluster.putAll(20);
+  await cluster.putAll({ length: 20 });
   await cluster.checkAllKeys();
   await cluster.join(1);
   for (const group of groups) group.shutdown(firstServer);
@@ -194,7 +204,7 @@ test("concurrent puts and configuration changes", { maxRaftState: 100 }, async (
   });
 });
 
-test("more concurrent puts and configuration changes", { maxRaftState: -1 }, async (lab, cluster) => {
+test("more concurrent puts and configuration changes", { maxRaftState: NO_SNAPSHOTS }, async (lab, cluster) => {
   for (const group of [1, 0, 2]) await cluster.join(group);
   await withAppenders(lab, cluster, { length: 1, pauseMs: 50 }, async () => {
     await cluster.leave(0);
@@ -239,7 +249,7 @@ const UNRELIABLE = { maxRaftState: 100, unreliable: true };
 
 test("unreliable 1", UNRELIABLE, async (_, cluster) => {
   await cluster.join(0);
-  await cluster.putAll(5);
+  await cluster.putAll({ length: 5 });
   await cluster.join(1);
   await cluster.join(2);
   await cluster.leave(0);
@@ -271,7 +281,7 @@ test("unreliable 2", UNRELIABLE, async (lab, cluster) => {
 
 test("unreliable 3", UNRELIABLE, async (lab, cluster) => {
   await cluster.join(0);
-  await cluster.putAll(5);
+  await cluster.putAll({ length: 5 });
   const step = async (clerk: Clerk): Promise<void> => {
     const key = String(lab.random.int(0, 9));
     const choice = lab.random.next();
@@ -297,7 +307,7 @@ suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
     for (const key of ["0", "1", "2"]) await cluster.checkKey(key);
   };
   await cluster.join(0);
-  await cluster.putAll(1000, 30);
+  await cluster.putAll({ length: 1000, count: 30 });
   await readSomeAfter(0);
   for (let i = 0; i < 2; i++) {
     await cluster.join(1);
@@ -314,9 +324,10 @@ suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
   for (let i = 0; i < 3; i++) await readSomeAfter(1000);
 
   // The course's limit for each of three replicas: the 27 values that were not read, twice the 3 that were, and 6000
-  // bytes of slack.
+  // bytes of slack. A value that was read counts twice, because a server may keep the reply in its table of duplicates.
   const limit = 3 * (27 * 1000 + 2 * 3 * 1000 + 6000);
-  const total = GROUPS.flatMap((name) => cluster.groups.cluster(name).persisters)
+  const total = [0, 1, 2]
+    .flatMap((group) => cluster.serversOf(group).persisters)
     .map((persister) => persister.raftStateSize() + persister.snapshotSize())
     .reduce((sum, size) => sum + size);
   const sizes = `the nine servers have persisted ${total} bytes (limit: ${limit})`;
@@ -336,6 +347,7 @@ async function checkUsable(cluster: ShardKVCluster, shards: readonly number[], s
   }
 }
 
+// As in the course's suite, the next two tests write the values "100" and "101". Those are no references to groups.
 test("unaffected shard access, challenge 2", UNRELIABLE, async (lab, cluster) => {
   await cluster.join(0);
   for (let i = 0; i < 10; i++) await cluster.put(String(i), "100");

@@ -1,5 +1,6 @@
 // The lab tester's rule tests for the key/value labs. Each loses or repeats the messages of one clerk, so that a single
-// rule decides the result. `link.script(fate)` sets the fate of that clerk's calls, and starts to record them.
+// rule decides the result. That clerk's calls pass through a `ClerkLink`, a proxy that can lose their requests or
+// replies. From its first `setFate` on, the link also records the requests, so that it can deliver late copies.
 //
 // The first part tests the store with versioned puts (labs kvsrv and kv), and the second the store with appends (labs
 // 3A and 3B).
@@ -7,9 +8,10 @@
 import { ClerkLink } from "../clusters/clerk-link.js";
 import type { PutResult } from "../contract-2025.js";
 import { within } from "../deadline.js";
-import { KVCluster, type LabClerk } from "../clusters/kv-cluster.js";
+import { KVCluster } from "../clusters/kv-cluster.js";
+import type { LabClerk } from "../clusters/lab-clerk.js";
 import { type Lab, LabError } from "../lab.js";
-import type { Promised } from "../promises.js";
+import type { Guarantee } from "../guarantees.js";
 import type { Suite } from "../test.js";
 import type { RecordedClerk } from "../checks/versioned-history.js";
 
@@ -23,6 +25,10 @@ const SEARCH_MS = 300;
 const STAGGER_MS = 130;
 /** The value of maxRaftState that turns snapshots off. */
 const NO_SNAPSHOTS = -1;
+/** A versioned put names the version that it expects its key to have, and raises that by one. */
+const VERSION_OF_MISSING_KEY = 0;
+/** A new leader gets this many commands, to overwrite all entries of a deposed one, including resent requests. */
+const OVERWRITING_COMMANDS = 40;
 
 function linkOf(lab: Lab): ClerkLink {
   const link = new ClerkLink(lab.clock);
@@ -40,7 +46,7 @@ function expectReturn<T>(lab: Lab, what: string, call: Promise<T>): Promise<T> {
 // ---- the store with versioned puts
 
 /** A test's store, in which `clerk` has put "first" into the key "k". `link` controls that clerk's messages. */
-interface Scene {
+interface VersionedScene {
   readonly lab: Lab;
   readonly link: ClerkLink;
   readonly clerk: RecordedClerk;
@@ -52,36 +58,36 @@ type MakeClerk = (link?: ClerkLink) => RecordedClerk;
 
 /** Puts "second" while messages are lost, runs `meanwhile`, and returns the result once they arrive again. */
 async function putDuring(
-  { lab, link, clerk }: Scene,
+  { lab, link, clerk }: VersionedScene,
   fate: "loseRequest" | "loseReply",
   meanwhile: () => Promise<unknown>,
 ): Promise<PutResult> {
-  link.script(fate);
+  link.setFate(fate);
   const put = lab.spawn(() => clerk.put("k", "second", 1));
   await lab.sleep(OUTAGE_MS);
   await meanwhile();
-  link.script("deliver");
+  link.setFate("deliver");
   return await expectReturn(lab, "put(k)", put);
 }
 
 /** Adds the rules of a versioned clerk. Each test calls `startStore` for a store of its own. */
 export function versionedRules(suite: Suite, startStore: (lab: Lab) => MakeClerk): void {
-  const rule = (title: string, body: (scene: Scene) => Promise<void>): void =>
+  const rule = (title: string, body: (scene: VersionedScene) => Promise<void>): void =>
     suite.test(`rule: ${title} (${suite.part})`, async (lab) => {
       const makeClerk = startStore(lab);
       const link = linkOf(lab);
       const clerk = makeClerk(link);
       // A clerk that has not found the leader yet may have to resend its first put.
-      await expectReturn(lab, "get(k)", clerk.check("k", "", 0));
-      await expectReturn(lab, "put(k)", clerk.expectPut("k", "first", 0, "OK"));
+      await expectReturn(lab, "get(k)", clerk.check("k", "", VERSION_OF_MISSING_KEY));
+      await expectReturn(lab, "put(k)", clerk.expectPut("k", "first", VERSION_OF_MISSING_KEY, "OK"));
       await body({ lab, link, clerk, other: makeClerk() });
     });
 
   rule("a get is resent until a server replies", async ({ lab, link, clerk }) => {
-    link.script("loseRequest");
+    link.setFate("loseRequest");
     const get = lab.spawn(() => clerk.get("k"));
     await lab.sleep(OUTAGE_MS);
-    link.script("deliver");
+    link.setFate("deliver");
     const { err, version } = await expectReturn(lab, "get(k)", get);
     // Only a server knows the version, so any other result comes from a clerk that has given up.
     if (version !== 1) throw new LabError(`get(k) returned ${err}, although no server had replied`, "resends");
@@ -101,12 +107,13 @@ export function versionedRules(suite: Suite, startStore: (lab: Lab) => MakeClerk
 
   rule("a put in doubt does not overwrite a later one", async (scene) => {
     const { other } = scene;
-    let latest = 0;
+    let overwritten = 0;
     await putDuring(scene, "loseReply", async () => {
-      latest = (await other.get("k")).version + 1;
-      await other.expectPut("k", "third", latest - 1, "OK");
+      const { version } = await other.get("k");
+      await other.expectPut("k", "third", version, "OK");
+      overwritten = version;
     });
-    await other.check("k", "third", latest);
+    await other.check("k", "third", overwritten + 1);
   });
 
   rule("a put that is refused at once returns ErrVersion", async (scene) => {
@@ -119,8 +126,28 @@ export function versionedRules(suite: Suite, startStore: (lab: Lab) => MakeClerk
 
 // ---- the store with appends
 
+/** One clerk tries each call, on a missing key and on one that exists, without any fault. */
+export async function plainCalls(lab: Lab): Promise<void> {
+  const clerk = new KVCluster(lab, { servers: 3 }).makeClerk();
+  const expect = async (key: string, expected: string, rule: string): Promise<void> => {
+    const value = await expectReturn(lab, `get(${key})`, clerk.get(key));
+    if (value !== expected) {
+      throw new LabError(`get(${key}) returned ${JSON.stringify(value)}, expected "${expected}": ${rule}`);
+    }
+  };
+  await expect("a", "", 'a missing key reads as ""');
+  await expectReturn(lab, "put(a)", clerk.put("a", "1"));
+  await expect("a", "1", "put creates a missing key");
+  await expectReturn(lab, "append(b)", clerk.append("b", "2"));
+  await expect("b", "2", 'append takes a missing key for ""');
+  await expectReturn(lab, "append(a)", clerk.append("a", "3"));
+  await expect("a", "13", "append adds to the end of the value");
+  await expectReturn(lab, "put(a)", clerk.put("a", "4"));
+  await expect("a", "4", "put replaces the value");
+}
+
 /** A test's cluster, in which `clerk` has put "a" into the key "k". `link` controls that clerk's messages. */
-interface Store {
+interface AppendScene {
   readonly lab: Lab;
   readonly cluster: KVCluster;
   readonly link: ClerkLink;
@@ -128,17 +155,17 @@ interface Store {
   /**
    * Fails the test, as a violation of `guarantee`, unless another clerk reads `value`. `after` says what has happened.
    */
-  readonly expect: (value: string, after: string, guarantee?: Promised) => Promise<void>;
+  readonly expect: (value: string, after: string, guarantee?: Guarantee) => Promise<void>;
 }
 
-function storeRule(suite: Suite, title: string, maxRaftState: number, body: (store: Store) => Promise<void>): void {
+function addRule(suite: Suite, title: string, maxRaftState: number, body: (scene: AppendScene) => Promise<void>): void {
   suite.test(`rule: ${title} (${suite.part})`, async (lab) => {
     const cluster = new KVCluster(lab, { servers: 3, maxRaftState });
     const link = linkOf(lab);
     const clerk = cluster.makeClerk(cluster.all, link);
     const reader = cluster.makeClerk();
     await expectReturn(lab, "put(k)", clerk.put("k", "a"));
-    const expect = async (value: string, after: string, guarantee: Promised = "exactlyOnce"): Promise<void> => {
+    const expect = async (value: string, after: string, guarantee: Guarantee = "exactlyOnce"): Promise<void> => {
       const found = await expectReturn(lab, "get(k)", reader.get("k"));
       if (found !== value) {
         throw new LabError(`after ${after}, get(k) returned "${found}", expected "${value}"`, guarantee);
@@ -154,20 +181,20 @@ function storeRule(suite: Suite, title: string, maxRaftState: number, body: (sto
  * once.
  */
 async function appendInDoubt(
-  { lab, link, clerk, expect }: Store,
+  { lab, link, clerk, expect }: AppendScene,
   what: string,
   meanwhile: () => Promise<void>,
 ): Promise<void> {
-  link.script("loseReply");
+  link.setFate("loseReply");
   const append = lab.spawn(() => clerk.append("k", "b"));
   await lab.sleep(OUTAGE_MS);
   await meanwhile();
-  link.script("deliver");
+  link.setFate("deliver");
   await expectReturn(lab, "append(k)", append);
   await expect("ab", `one append(k, "b") that was resent ${what}`);
 }
 
-async function restartAll({ lab, cluster }: Store): Promise<void> {
+async function restartAll({ lab, cluster }: AppendScene): Promise<void> {
   for (const server of cluster.all) cluster.shutdownServer(server);
   for (const server of cluster.all) cluster.startServer(server);
   cluster.connectAll();
@@ -175,7 +202,7 @@ async function restartAll({ lab, cluster }: Store): Promise<void> {
 }
 
 /** Writes until the servers have taken a snapshot of everything before. */
-async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<void> {
+async function fillLog({ lab, cluster }: AppendScene, maxRaftState: number): Promise<void> {
   const writer = cluster.makeClerk();
   const value = "x".repeat(100);
   for (let bytes = 0; bytes < 4 * maxRaftState; bytes += value.length) {
@@ -184,17 +211,20 @@ async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<v
 }
 
 /**
- * New clerks append at a leader without a majority, while other new clerks fill the same indexes at its successor. Each
- * request is its clerk's first, so a request's number does not tell the entries apart. `order` says whether the old
- * leader gets its requests before or after the successor.
+ * Checks that a server tells entries apart by their clerk, and not only by their request's number.
+ *
+ * Five clerks append at a leader that is cut off from the majority. Meanwhile other clerks, the rivals, fill the same
+ * log indexes at its successor. All clerks are new, so all requests have the same number. When the partition heals, the
+ * old leader applies the rivals' entries, and must not take them for the five appends.
+ *
+ * `order` says whether the five clerks begin before or after the rivals.
  */
-async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | "after"): Promise<void> {
-  const { majority, minority } = cluster.makePartition();
+async function contestIndexes({ lab, cluster, clerk }: AppendScene, order: "before" | "after"): Promise<void> {
+  const { majority, minority } = cluster.chooseSides();
   cluster.partition(majority, minority);
   const appendEach = (keys: readonly string[], servers: readonly number[]): Promise<unknown> =>
     Promise.all(keys.map((key) => cluster.makeClerk(servers).append(key, "b")));
-  // There are enough rivals for the indexes of resent requests too.
-  const rivalKeys = Array.from({ length: 40 }, (_, i) => `rival-${order}-${i}`);
+  const rivalKeys = Array.from({ length: OVERWRITING_COMMANDS }, (_, i) => `rival-${order}-${i}`);
   const fillIndexes = (): Promise<unknown> => expectReturn(lab, "an append", appendEach(rivalKeys, majority));
   const keys = Array.from({ length: 5 }, (_, i) => `${order}-${i}`);
 
@@ -225,59 +255,39 @@ async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | 
   }
 }
 
-/** One clerk tries each call, on a missing key and on one that exists, without any fault. */
-export async function plainCalls(lab: Lab): Promise<void> {
-  const clerk = new KVCluster(lab, { servers: 3 }).makeClerk();
-  const expect = async (key: string, expected: string, rule: string): Promise<void> => {
-    const value = await expectReturn(lab, `get(${key})`, clerk.get(key));
-    if (value !== expected) {
-      throw new LabError(`get(${key}) returned ${JSON.stringify(value)}, expected "${expected}": ${rule}`);
-    }
-  };
-  await expect("a", "", 'a missing key reads as ""');
-  await expectReturn(lab, "put(a)", clerk.put("a", "1"));
-  await expect("a", "1", "put creates a missing key");
-  await expectReturn(lab, "append(b)", clerk.append("b", "2"));
-  await expect("b", "2", 'append takes a missing key for ""');
-  await expectReturn(lab, "append(a)", clerk.append("a", "3"));
-  await expect("a", "13", "append adds to the end of the value");
-  await expectReturn(lab, "put(a)", clerk.put("a", "4"));
-  await expect("a", "4", "put replaces the value");
-}
-
 /** Adds the rules of 3A. */
 export function sessionRules(suite: Suite): void {
-  storeRule(suite, "two clerks are not taken for each other", NO_SNAPSHOTS, async ({ lab, cluster, expect }) => {
+  addRule(suite, "two clerks are not taken for each other", NO_SNAPSHOTS, async ({ lab, cluster, expect }) => {
     for (const text of ["b", "c"]) await expectReturn(lab, "append(k)", cluster.makeClerk().append("k", text));
     await expect("abc", 'two new clerks appended "b" and "c"');
   });
 
-  storeRule(suite, "a resent append takes effect once", NO_SNAPSHOTS, (store) =>
-    appendInDoubt(store, "because its replies were lost", () => Promise.resolve()),
+  addRule(suite, "a resent append takes effect once", NO_SNAPSHOTS, (scene) =>
+    appendInDoubt(scene, "because its replies were lost", () => Promise.resolve()),
   );
 
-  storeRule(suite, "a new leader knows the appends that took effect", NO_SNAPSHOTS, (store) =>
-    appendInDoubt(store, "to a new leader", async () => {
-      const { majority, minority } = store.cluster.makePartition();
-      store.cluster.partition(majority, minority);
-      await store.lab.sleep(2 * OUTAGE_MS);
-      store.cluster.connectAll();
+  addRule(suite, "a new leader knows the appends that took effect", NO_SNAPSHOTS, (scene) =>
+    appendInDoubt(scene, "to a new leader", async () => {
+      const { majority, minority } = scene.cluster.chooseSides();
+      scene.cluster.partition(majority, minority);
+      await scene.lab.sleep(2 * OUTAGE_MS);
+      scene.cluster.connectAll();
     }),
   );
 
-  storeRule(suite, "restarted servers know the appends that took effect", NO_SNAPSHOTS, (store) =>
-    appendInDoubt(store, "after all servers had restarted", () => restartAll(store)),
+  addRule(suite, "restarted servers know the appends that took effect", NO_SNAPSHOTS, (scene) =>
+    appendInDoubt(scene, "after all servers had restarted", () => restartAll(scene)),
   );
 
-  storeRule(
+  addRule(
     suite,
     "a late copy of an earlier request has no effect",
     NO_SNAPSHOTS,
     async ({ lab, link, clerk, expect }) => {
       // Record the next request, so that it can be delivered again.
-      link.script("deliver");
+      link.setFate("deliver");
       await expectReturn(lab, "put(k)", clerk.put("k", "b"));
-      const deliverCopies = link.copies();
+      const deliverCopies = link.prepareCopies();
       await expectReturn(lab, "put(k)", clerk.put("k", "c"));
       deliverCopies();
       await lab.sleep(OUTAGE_MS);
@@ -285,8 +295,8 @@ export function sessionRules(suite: Suite): void {
     },
   );
 
-  storeRule(suite, "a deposed leader does not confirm a lost append", NO_SNAPSHOTS, async ({ lab, cluster, clerk }) => {
-    const { majority, minority } = cluster.makePartition();
+  addRule(suite, "a deposed leader does not confirm a lost append", NO_SNAPSHOTS, async ({ lab, cluster, clerk }) => {
+    const { majority, minority } = cluster.chooseSides();
     cluster.partition(majority, minority);
     // A server may give up on a request after a while. With several clerks, one is still waiting when the partition
     // heals.
@@ -298,9 +308,13 @@ export function sessionRules(suite: Suite): void {
       );
       await lab.sleep(STAGGER_MS);
     }
-    // These commands take the indexes at which the old leader has put the appends and their repetitions.
+
+    // A single clerk takes the indexes of those appends. Its requests have rising numbers, so unlike in
+    // `contestIndexes`, a server that compares only those numbers mostly passes.
     const writer = cluster.makeClerk(majority);
-    for (let i = 0; i < 40; i++) await expectReturn(lab, "put(other)", writer.put("other", String(i)));
+    for (let i = 0; i < OVERWRITING_COMMANDS; i++) {
+      await expectReturn(lab, "put(other)", writer.put("other", String(i)));
+    }
     cluster.connectAll();
     await lab.sleep(OUTAGE_MS);
     cluster.connectClerks();
@@ -313,31 +327,31 @@ export function sessionRules(suite: Suite): void {
     }
   });
 
-  storeRule(suite, "another clerk's entry does not confirm a request", NO_SNAPSHOTS, async (store) => {
+  addRule(suite, "another clerk's entry does not confirm a request", NO_SNAPSHOTS, async (scene) => {
     // Some leaders step down soon without a majority, so they accept only the early requests.
-    await contestIndexes(store, "before");
+    await contestIndexes(scene, "before");
     // Some handlers give up soon, so only the late requests still wait when the partition heals.
-    await contestIndexes(store, "after");
+    await contestIndexes(scene, "after");
   });
 }
 
 /** Adds the rules of 3B. */
 export function snapshotRules(suite: Suite, maxRaftState: number): void {
-  storeRule(suite, "a restarted server begins with its snapshot", maxRaftState, async (store) => {
-    await fillLog(store, maxRaftState);
-    await restartAll(store);
-    await store.expect("a", 'put(k, "a"), a snapshot and a restart of all servers', "linearizable");
+  addRule(suite, "a restarted server begins with its snapshot", maxRaftState, async (scene) => {
+    await fillLog(scene, maxRaftState);
+    await restartAll(scene);
+    await scene.expect("a", 'put(k, "a"), a snapshot and a restart of all servers', "linearizable");
   });
 
-  storeRule(suite, "a snapshot knows the appends that took effect", maxRaftState, async (store) => {
-    const { lab, link, clerk, expect } = store;
+  addRule(suite, "a snapshot knows the appends that took effect", maxRaftState, async (scene) => {
+    const { lab, link, clerk, expect } = scene;
     // Record the next request, so that it can be delivered again.
-    link.script("deliver");
+    link.setFate("deliver");
     await expectReturn(lab, "append(k)", clerk.append("k", "b"));
-    await fillLog(store, maxRaftState);
-    await restartAll(store);
+    await fillLog(scene, maxRaftState);
+    await restartAll(scene);
     await expect("ab", 'append(k, "b"), a snapshot and a restart of all servers', "linearizable");
-    const deliverCopies = link.copies();
+    const deliverCopies = link.prepareCopies();
     deliverCopies();
     await lab.sleep(OUTAGE_MS);
     await expect("ab", 'append(k, "b"), a snapshot, a restart of all servers and a late copy of the append');

@@ -45,7 +45,7 @@ export function onePartitionTest<C extends Reader>(
     await write(clerk, "1", "13");
 
     lab.beginStage(inMajority);
-    const { majority, minority } = cluster.makePartition();
+    const { majority, minority } = cluster.chooseSides();
     cluster.partition(majority, minority);
     const majorityClerk = cluster.makeClerk(majority);
     const writer = cluster.makeClerk(minority);

@@ -4,13 +4,8 @@
 import { forkRandom } from "../../../runtime/index.js";
 import { chance } from "../../sweep/index.js";
 import { checkAppends, marker } from "../checks/kv-checks.js";
-import {
-  KVCluster,
-  type KVClusterOptions,
-  type LabClerk,
-  type StoreCluster,
-  VersionedCluster,
-} from "../clusters/kv-cluster.js";
+import { KVCluster, type KVClusterOptions, type StoreCluster, VersionedCluster } from "../clusters/kv-cluster.js";
+import type { LabClerk } from "../clusters/lab-clerk.js";
 import type { Lab } from "../lab.js";
 import { Race } from "../checks/racing.js";
 import type { RecordedClerk } from "../checks/versioned-history.js";

@@ -2,7 +2,7 @@
 // text.
 
 /** Each guarantee, with its source in the Raft paper or the labs. */
-export const PROMISES = {
+export const GUARANTEES = {
   elects: "A majority of servers that reach each other elects a leader, within 5 seconds (§5.2).",
   oneLeader: "Election Safety: a term has at most one leader (Figure 3, §5.2).",
   oneVote: "A server votes for at most one candidate in a term, also across a restart (Figure 2: votedFor).",
@@ -44,4 +44,4 @@ export const PROMISES = {
   oneConfig: "Each number belongs to one configuration, and the current number never goes back (labs 4A and 5C).",
 } as const;
 
-export type Promised = keyof typeof PROMISES;
+export type Guarantee = keyof typeof GUARANTEES;
