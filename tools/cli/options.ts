@@ -143,7 +143,7 @@ export async function withClient(
 }
 
 /** Returns a rejection handler that makes an error name the command that was typed, not the call behind it. */
-export function blame(command: string): (error: unknown) => never {
+export function reportAs(command: string): (error: unknown) => never {
   return (error) => {
     if (error instanceof TimeoutError) error.message = error.message.replace(/^\w+(?= did not finish)/, command);
     if (error instanceof CrossFolderError) error.message = error.message.replace(/^\w+(?=:)/, command);

@@ -1,9 +1,10 @@
 // Observes the demo's simulated cluster, and turns its events into the lines and figures that the user sees: faults,
 // elections, throughput and recovery times. view.ts draws them, and summary.ts sums them up.
 //
-// A run either has random faults, and then the log shows the calls of one key/value client, the followed Clerk. Or it
-// follows a script, which is a file of timed events that the user has written. The user's "own" faults and operations
-// are those from the keyboard.
+// There are two kinds of run:
+// - A random run has generated faults. The log shows the calls of one chosen key/value client, the "followed Clerk".
+//   The user can add faults and operations from the keyboard, which this file calls the user's "own".
+// - A scripted run plays a file of timed events that the user has written. The log shows the calls of that script.
 
 import { termNumber, type CallStep } from "../inspector/index.js";
 import {
@@ -54,6 +55,18 @@ export interface InjectedFault {
   recoveryMs: number | null;
 }
 
+/** A fault of the plan that has not ended. */
+interface OpenFault {
+  readonly injected: InjectedFault;
+  /** The server that the fault targets, or null if it does not target a single one. */
+  readonly server: number | null;
+  /**
+   * How often that server has stopped on a disk error meanwhile. A faulty disk can stop it after every restart, so the
+   * log shows only the first stop, and the total when the fault ends.
+   */
+  diskStops: number;
+}
+
 /** The key in the store to which the user writes by pressing "w". */
 export const USER_KEY = "you";
 
@@ -63,7 +76,10 @@ export const BUCKET_MS = 500;
 /** Rounding can make a timer fire this much before its deadline. */
 const TIMER_SLACK_MS = 1;
 
-/** Collects the events and statistics of a run while it executes. */
+/**
+ * Collects the events and statistics of a run while it executes. For each event, the simulator calls `any`, and the
+ * method that is named after the event's type, such as `started`.
+ */
 export class EventLog implements ClusterObserver {
   readonly events: DemoEvent[] = [];
   readonly elections: Election[] = [];
@@ -77,7 +93,7 @@ export class EventLog implements ClusterObserver {
   timedOut = 0;
   /** The number of operations that ended with another error, such as a full disk. */
   failures = 0;
-  /** The view of the running cluster. Until `begins` provides it, it shows no servers. */
+  /** The running cluster, whose `look` returns the servers' present state. It has no servers until `begins`. */
   #cluster: ClusterState = { look: () => [] };
   /** The start time and the deadline of each operation in flight, by its id. */
   readonly #begun = new Map<number, { readonly begunMs: number; readonly deadlineMs: number }>();
@@ -87,11 +103,7 @@ export class EventLog implements ClusterObserver {
   readonly #ownCrashes = new Map<number, InjectedFault>();
   readonly #ownPartitions: InjectedFault[] = [];
   /** The faults that have not ended, by their number in the plan. */
-  readonly #open = new Map<number, InjectedFault>();
-  /**
-   * For each open fault that targets one server, by its number: how often that server has stopped because of its disk.
-   */
-  readonly #diskStops = new Map<number, { readonly server: number; times: number }>();
+  readonly #open = new Map<number, OpenFault>();
   /** The servers that are neither crashed nor paused. */
   readonly #awake = new Set<number>();
   /** The last term in which each server was seen to lead. */
@@ -128,10 +140,7 @@ export class EventLog implements ClusterObserver {
     this.#cluster = cluster;
   }
 
-  /**
-   * The simulator calls this for every event, and the methods below for the event of their name. It shows the steps of
-   * the script that the run has reached; `seq` numbers the run's events.
-   */
+  /** Shows the steps of the script that the run has reached. `seq` numbers the run's events. */
   any({ atMs, seq }: ClusterEvent): void {
     while ((this.#scriptSteps.at(-1)?.seq ?? Infinity) <= seq) {
       const { isLoss, text } = this.#scriptSteps.pop() as CallStep;
@@ -142,9 +151,9 @@ export class EventLog implements ClusterObserver {
   // ---- servers ------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
-    // `boot` counts the server's starts. Restarts after disk errors are summed up when that fault ends.
-    const hasStoppedOnDisk = (this.#diskStopsOf(server)?.times ?? 0) > 0;
-    if (boot > 1 && !hasStoppedOnDisk) this.#add(atMs, "healed", `S${server} is back`);
+    const isRestart = boot > 1;
+    const diskStops = this.#faultOn(server)?.diskStops ?? 0;
+    if (isRestart && diskStops === 0) this.#add(atMs, "healed", `S${server} is back`);
 
     const crash = this.#ownCrashes.get(server);
     if (crash !== undefined) crash.untilMs = atMs;
@@ -165,18 +174,18 @@ export class EventLog implements ClusterObserver {
     this.#awake.delete(server);
   }
 
+  /** A server has stopped itself because of a disk error. */
   failed({ atMs, server }: ClusterEventOf<"failed">): void {
-    // A server may stop after every restart while its disk is faulty. The end of the fault tells how often it did.
-    const stops = this.#diskStopsOf(server);
-    if (stops !== undefined) {
-      stops.times++;
-      if (stops.times > 1) return;
+    const fault = this.#faultOn(server);
+    if (fault !== undefined) {
+      fault.diskStops++;
+      if (fault.diskStops > 1) return;
     }
     this.#add(atMs, "fault", `S${server} stops on a disk error, and is restarted until its disk works`);
   }
 
-  #diskStopsOf(server: number): { times: number } | undefined {
-    return [...this.#diskStops.values()].find((stops) => stops.server === server);
+  #faultOn(server: number): OpenFault | undefined {
+    return [...this.#open.values()].find((fault) => fault.server === server);
   }
 
   stepped({ type, atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
@@ -201,20 +210,22 @@ export class EventLog implements ClusterObserver {
   faultBegan({ atMs, number, fault, servers }: ClusterEventOf<"faultBegan">): void {
     const text = this.isScripted && fault.kind === "partition" ? describeSides(fault) : describeFault(fault, servers);
     this.#add(atMs, "fault", text);
-    this.#open.set(number, this.#beginFault(atMs, fault.kind, text));
-    if ("server" in fault && fault.server !== null) this.#diskStops.set(number, { server: fault.server, times: 0 });
+    const injected = this.#beginFault(atMs, fault.kind, text);
+    const server = "server" in fault ? fault.server : null;
+    this.#open.set(number, { injected, server, diskStops: 0 });
   }
 
   faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
-    const injected = this.#open.get(number) as InjectedFault;
+    const { injected, server, diskStops } = this.#open.get(number) as OpenFault;
     this.#open.delete(number);
     injected.untilMs = atMs;
-    const stops = this.#diskStops.get(number);
-    this.#diskStops.delete(number);
-    const stopCount = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
-    // A "hook" fault is a crash at a chosen point in the code. The restart after a crash has its own event, and an
-    // operator's command takes no time, so neither needs an event for its end.
-    if (!/crash|hook/.test(fault.kind) && injected.fromMs < atMs) {
+
+    // A crash ends with a restart, which has its own event. A "hook" fault is a crash at a chosen point in the code.
+    const isCrash = /crash|hook/.test(fault.kind);
+    // An operator's command takes no time, so it has no end to show.
+    const hasLasted = injected.fromMs < atMs;
+    if (!isCrash && hasLasted) {
+      const stopCount = diskStops > 0 ? `; S${server} stopped ${count(diskStops, "time")}` : "";
       this.#add(atMs, "healed", `over: ${injected.text}${stopCount}`);
     }
     this.#startRecoveryClocks(atMs);
@@ -234,6 +245,7 @@ export class EventLog implements ClusterObserver {
     }
   }
 
+  /** The simulator ends a run with the phase "liveness", in which it injects no faults and expects progress. */
   phase({ atMs, phase }: ClusterEventOf<"phase">): void {
     if (phase !== "liveness") return;
     this.#add(atMs, "note", "no more faults: everything must recover");
@@ -299,7 +311,8 @@ export class EventLog implements ClusterObserver {
     this.#begun.delete(id);
     const isOwn = this.#ownOperations.delete(id);
     if (isOwn) {
-      this.#add(atMs, "note", `your ${end.f} is answered after ${Math.ceil(atMs - begunMs)} ms`);
+      const { f: operationName } = end;
+      this.#add(atMs, "note", `your ${operationName} is answered after ${Math.ceil(atMs - begunMs)} ms`);
     }
 
     if (end.type !== "ok") {
@@ -334,10 +347,10 @@ function kindOfAction({ type }: ClusterEventOf<"intervened">["intervention"]["ac
 }
 
 /** Describes a partition with the clients on each side. */
-function describeSides({ groups, clients }: Extract<Fault, { kind: "partition" }>): string {
+function describeSides({ groups, clients: sideOfClient }: Extract<Fault, { kind: "partition" }>): string {
   const sides = groups.map((group, side) => {
-    const ownClients = clients.flatMap((each, client) => (each === side ? [`c${client}`] : []));
-    return [...group.map((server) => `S${server}`), ...ownClients].join(" ");
+    const clients = [...sideOfClient.keys()].filter((client) => sideOfClient[client] === side);
+    return [...group.map((server) => `S${server}`), ...clients.map((client) => `c${client}`)].join(" ");
   });
   return `partition ${sides.join(" | ")}`;
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
-import { keepLines, STORED_PLANS } from "../../../tools/cli/sweep/format.js";
+import { describeSavedFailure, STORED_PLANS } from "../../../tools/cli/sweep/format.js";
 import { readStoredPlans } from "../../../tools/cli/sweep/stored.js";
 import { generateFleetPlan } from "../../../tools/sweep/fleet/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
@@ -52,10 +52,12 @@ describe("a failure", () => {
   });
 
   test("says which file to keep, and where", () => {
-    expect(keepLines(7, "d/7.log", "d/7.json", { fleet: true })).toContain(
+    expect(describeSavedFailure(7, "d/7.log", "d/7.json", { fleet: true })).toContain(
       `npx kvraft sweep --fleet --shrink d/7.json --to ${STORED_PLANS}/NAME.json --about`,
     );
-    expect(keepLines(7, null, "d/7.json", {})).toContain(`d/7.json and move it to ${STORED_PLANS}/NAME.json`);
+    expect(describeSavedFailure(7, null, "d/7.json", {})).toContain(
+      `d/7.json and move it to ${STORED_PLANS}/NAME.json`,
+    );
   });
 });
 

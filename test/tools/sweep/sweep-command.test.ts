@@ -9,7 +9,7 @@ import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
 import { EntryKind } from "../../../service/internal.js";
 import { describeEntry } from "../../../sim/record/describe.js";
-import { keepAsPage, keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
+import { saveAsPage, saveResults, readPlan } from "../../../tools/cli/sweep/files.js";
 import { readLesson } from "../../../tools/inspector/lesson-files.js";
 import { planOfLesson } from "../../../tools/inspector/lesson.js";
 import { generatePlan, runPlan, testOfPlan, type Plan } from "../../../tools/sweep/index.js";
@@ -73,7 +73,7 @@ describe("unwritable output paths are detected before the first run", () => {
 
   test("a sweep's findings are saved even if its directory is removed meanwhile", async () => {
     const keepIn = (dir: string) =>
-      keepResults(
+      saveResults(
         inFolder(dir),
         { engine: "raft" },
         { seeds: 1 },
@@ -89,12 +89,12 @@ describe("unwritable output paths are detected before the first run", () => {
   test("the page of each failure is named", async () => {
     const failure = { ...(await runPlan(generatePlan(5))), ok: false };
     const pages: [number, string | null, string][] = [];
-    const unwritten = await keepResults(
+    const unwritten = await saveResults(
       folder,
       { engine: "raft" },
       {},
       [failure],
-      keepAsPage({ engine: "raft" }),
+      saveAsPage({ engine: "raft" }),
       (...page) => pages.push(page),
     );
     expect([unwritten, pages]).toEqual([null, [[5, inFolder("seed-5.html"), inFolder("seed-5.json")]]]);

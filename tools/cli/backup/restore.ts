@@ -75,6 +75,7 @@ export function restoreCommand(program: Command, outside: Outside): void {
   addCommand(program, outside, { name: "restore", flags: ownFlags }, (texts, [file = ""]) => run(file, texts, outside));
 }
 
+/** `texts` has the flags as they were typed, and `outside` the process's streams and environment. */
 async function run(file: string, texts: Texts, outside: Outside): Promise<number> {
   const { config, above, skipMissedJobs, trial, keepRevisions } = readFlags(ownFlags, texts);
   const shardGroups = texts["shardGroups"] === undefined ? undefined : parseGroups(texts["shardGroups"]);
@@ -91,11 +92,9 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
     engine: given.engine ?? (isStore ? nodeSettings.engine.defaultValue : undefined),
     clusterId: given.clusterId ?? (isStore ? nodeSettings.clusterId.defaultValue : undefined),
   };
-  const etcdOptions = {
-    keepRevisions,
-    etcdGroup: given.etcdGroup ?? given.groups?.[0],
-    maxMemoryBytes: given.maxMemoryBytes,
-  };
+  // etcd's keys go to the group that etcd's API will serve, which by default is a node's first.
+  const etcdGroup = given.etcdGroup ?? given.groups?.[0];
+  const etcdOptions = { keepRevisions, etcdGroup, maxMemoryBytes: given.maxMemoryBytes };
 
   const isJson = texts["json"] !== undefined;
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && !isJson });
@@ -196,7 +195,8 @@ function describe(report: RestoreReport): string[] {
     lines.push("", `${what}:`, ...listed(jobs.map(({ name, lastRunMs }) => `${name}, last run ${timeOf(lastRunMs)}`)));
   }
   if (users.some((name) => name !== DEFAULT_USER)) {
-    // A user's secret also authenticates the nodes, so it works only if the new nodes keep the old nodes' secret.
+    // A user's secret contains the public key with which the user verifies the nodes. That key derives from the nodes'
+    // own secret, so the new nodes must keep their predecessors'.
     const what =
       "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
     lines.push("", `${what}:`, ...listed(users));
@@ -238,18 +238,27 @@ function firstStep({ etcd, isTrial, shardClusters }: RestoreReport): string {
   return "stop all old nodes, then";
 }
 
+/**
+ * Says where the revisions continue, and warns if a later restore could lower them.
+ *
+ * A restore computes its first revision from the time of day, so that it exceeds all earlier ones. It counts on one of
+ * two scales (floor.ts): a small one, or microseconds once the store's revisions have reached `SMALL_LIMIT`.
+ */
 function describeRevisions({ etcd, revision, revisionWarning, isTrial }: RestoreReport): string[] {
   if (etcd?.history !== undefined) {
     const kept = `revisions continue from etcd's ${revision}; history: ${describeHistory(etcd)}`;
     return isTrial ? [kept] : [kept, revisionWarning];
   }
   const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
-  // A restore derives its first revision from the clock, on one of two scales (floor.ts). `revision` selects the scale.
-  if (revision > revisionOfClock(Date.now(), revision)) {
+  const isAheadOfClock = revision > revisionOfClock(Date.now(), revision);
+  const isOnLargeScale = revision >= SMALL_LIMIT;
+  if (isAheadOfClock) {
+    // The clock would give a later restore too low a number, so the user must name one above the cluster's last
+    // revision.
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  } else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) {
-    // The store is on the large scale, so a later restore of an older backup could lower its revisions. A restore on
-    // the small scale needs no warning: it can be too low only after one that has given this warning.
+  } else if (isOnLargeScale && !isTrial && etcd === undefined) {
+    // Restoring an older backup could take the store back to the small scale. That later restore does not warn, because
+    // this one has.
     lines.push(revisionWarning);
   }
   if (etcd !== undefined) {

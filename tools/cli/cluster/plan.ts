@@ -87,18 +87,20 @@ const groupName = (index: number): string => `g${index + 1}`;
  */
 export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Plan[]> {
   const { dataDir, etcdPort } = flags;
-  const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
-  const groups = groupsOf(flags, isNew);
+  // A directory without a configuration may still hold nodes' data, from `kvraft restore` or from --from.
+  const isConfigured = existsSync(join(dataDir, CLUSTER_FILE));
+  const groups = groupsOf(flags, isConfigured);
   await Promise.all(groups.flatMap((group) => storesIn(directoryOf(dataDir, group))).map(checkNotRunElsewhere));
 
   const wanted: Plan[] = [];
   for (const [i, group] of groups.entries()) {
     const found = await findNodes(directoryOf(dataDir, group));
     const engine = flags.engine ?? engineOfData(found);
-    const plan = isNew ? makePlan({ ...flags, engine }, group, i) : readPlan(flags, group);
-    // With a roster, an empty node waits to be added, and begins no cluster.
+    const plan = isConfigured ? readPlan(flags, group) : makePlan({ ...flags, engine }, group, i);
+    // `checkFit` keeps nodes without data from founding a second cluster beside the existing data. With a roster they
+    // cannot do that, because they wait to be added (see `writePlan`).
     if (plan.roster === null) {
-      checkFit(found, { flags, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew });
+      checkFit(found, { flags, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew: !isConfigured });
     }
     wanted.push(plan);
   }
@@ -124,6 +126,8 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
  */
 async function checkNotRunElsewhere(nodeDirectory: string): Promise<void> {
   await checkUnlocked(join(nodeDirectory, DEFAULT_GROUP)).catch((error: unknown) => {
+    // Other problems are reported later: a local node by the probe of its port, and a bad directory by the node's
+    // start.
     if (error instanceof DirectoryLockedError && isLockedElsewhere(error)) throw error;
   });
 }
@@ -135,8 +139,10 @@ export async function firstAddresses(flags: ClusterFlags): Promise<NodeAddress[]
 }
 
 /** Returns the `group` of each cluster. @throws ConfigError if the flags contradict the directory or each other. */
-function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boolean): (string | undefined)[] {
-  const count = countStoredGroups(dataDir, isNew) ?? shardGroups ?? 0;
+function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isConfigured: boolean): (string | undefined)[] {
+  // A plain cluster has 0 shard groups. The flag decides only if the directory holds no cluster yet.
+  const requested = shardGroups ?? 0;
+  const count = countStoredGroups(dataDir, isConfigured) ?? requested;
   if (shardGroups !== undefined && shardGroups !== count) {
     const found = count === 0 ? "a cluster that is not sharded" : `a store with --shard-groups ${count}`;
     const message = `${dataDir} holds ${found}; leave out --shard-groups to resume it, or use another --data-dir`;
@@ -151,9 +157,10 @@ function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boole
 }
 
 /** Returns the number of shard groups in a directory: 0 if it holds a plain cluster, and null if it holds none. */
-function countStoredGroups(dataDir: string, isNew: boolean): number | null {
-  // A restored directory has the nodes' data, but no configuration yet.
-  const holdsCluster = (directory: string): boolean => existsSync(join(directory, isNew ? "node-1" : CLUSTER_FILE));
+function countStoredGroups(dataDir: string, isConfigured: boolean): number | null {
+  // Without a configuration, only the first node's data show a cluster.
+  const marker = isConfigured ? CLUSTER_FILE : "node-1";
+  const holdsCluster = (directory: string): boolean => existsSync(join(directory, marker));
   let count = 0;
   while (holdsCluster(join(dataDir, groupName(count)))) count++;
   if (count > 0) return count;
@@ -181,12 +188,13 @@ async function makeDirectory(directory: string): Promise<void> {
 }
 
 /** Reads the previous run's ports and engine, so that nodes and clients find each other again. */
-function readPlan({ dataDir, size, logLevel, engine: wanted }: ClusterFlags, group: string | undefined): Plan {
+function readPlan(flags: ClusterFlags, group: string | undefined): Plan {
+  const { dataDir, size, logLevel } = flags;
   const directory = directoryOf(dataDir, group);
   const file = join(directory, CLUSTER_FILE);
   const roster = readRoster(directory);
   const nodes: Planned[] = [];
-  let engine: EngineName = roster?.engine ?? DEFAULT_ENGINE;
+  let storedEngine: EngineName = roster?.engine ?? DEFAULT_ENGINE;
   try {
     const members = roster === null ? resolveCluster(readConfigFile(file)).nodes : addressesIn(roster);
     for (const member of members) {
@@ -199,7 +207,7 @@ function readPlan({ dataDir, size, logLevel, engine: wanted }: ClusterFlags, gro
       const { http, etcd } = config;
       if (http === undefined) throw new ConfigError("httpPort", `${name} has no httpPort`);
       nodes.push({ ...member, httpPort: http.port, ...(etcd && { etcdPort: etcd.port }) });
-      engine = config.engine;
+      storedEngine = config.engine;
     }
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
@@ -214,11 +222,11 @@ function readPlan({ dataDir, size, logLevel, engine: wanted }: ClusterFlags, gro
     const message = `${dataDir} holds ${what} of ${nodes.length} nodes, not ${size}; give --size ${nodes.length}`;
     throw new ConfigError("size", `${message}, or another --data-dir`);
   }
-  if (wanted !== undefined && wanted !== engine) {
-    const message = `${dataDir} holds a cluster with the engine ${engine}, not ${wanted}; use another --data-dir`;
-    throw new ConfigError("engine", message);
+  if (flags.engine !== undefined && flags.engine !== storedEngine) {
+    const message = `${dataDir} holds a cluster with the engine ${storedEngine}, not ${flags.engine}`;
+    throw new ConfigError("engine", `${message}; use another --data-dir`);
   }
-  return { group, directory, nodes, roster, engine, logLevel };
+  return { group, directory, nodes, roster, engine: storedEngine, logLevel };
 }
 
 /** Returns the addresses of all members. */
@@ -238,11 +246,15 @@ export function writePlan(plan: Plan): void {
   const all = addressesOf(plan);
   // Paths in a configuration file are relative to that file.
   const secretFile = group === undefined ? SECRET_FILE : `../${SECRET_FILE}`;
+  // Once the members have changed, a node that loses its data must wait to be replaced, and not found a cluster with
+  // the present members. A sole member has no cluster to wait for.
+  const mustJoin = roster !== null && all.length > 1;
+
   for (const { id, host, port, httpPort, etcdPort } of plan.nodes) {
+    // While a member is being replaced, the roster may have another address for its id than the one at which it runs.
     const nodes = all.map((node) => (node.id === id ? { id, host, port } : node));
     const settings = {
-      // A node that loses its data must wait to be replaced, and not begin a cluster with the present members.
-      ...(roster !== null && nodes.length > 1 && { join: true }),
+      ...(mustJoin && { join: true }),
       engine,
       httpPort,
       ...(etcdPort !== undefined && { etcdPort }),

@@ -1,5 +1,6 @@
 // `kvraft user`, which adds, changes, lists and removes a cluster's users. A user has a role, a secret or a
-// certificate, and the key prefixes that it may read and write.
+// certificate, and the key prefixes that it may read and write. A caller whose credential names no user, such as the
+// cluster's shared secret, is the user "default".
 
 import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
@@ -53,7 +54,8 @@ const userFlags = {
   role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
   newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
   saveSecret: setting(nonEmpty, undefined, "<file>", "if there is a new secret, save it in this private file"),
-  // The overlap is the time in which both secrets are valid. `--overlap 0` without --new-secret ends it early.
+  // The overlap is the time in which both secrets are valid. "0 alone" in the help means `--overlap 0` without
+  // --new-secret, which revokes the old secret at once.
   overlap: setting(
     overlap,
     undefined,
@@ -65,7 +67,10 @@ const userFlags = {
 const SECRET_NOTICE =
   "this is the user's secret; it cannot be shown again. Save it in a file, and pass that as secretFile\n";
 
-/** The footnote of `list` for users whose secrets were issued before the nodes' own secret was replaced. */
+/**
+ * A user's secret contains the public key with which the user verifies the nodes, and that key derives from the nodes'
+ * own secret. `list` prints this footnote if the nodes' secret has been replaced since a user got its own.
+ */
 const REISSUE_NOTICE =
   "(reissue): a holder of the nodes' earlier secret can pose as a node to this user; " +
   'run "kvraft user add NAME --new-secret --overlap 1h --save-secret FILE"';
@@ -81,8 +86,9 @@ const actions: Readonly<Record<string, Action>> = { add, list, remove };
 
 /** Adds `kvraft user` with its actions add, list and remove. */
 export function userCommand(program: Command, outside: Outside): void {
-  const addAction = addActions(program, outside, outside.err);
-  addAction("user", runAction, userFlags, parseArguments);
+  const printNegativeResult = outside.err;
+  const addClusterCommand = addActions(program, outside, printNegativeResult);
+  addClusterCommand("user", runAction, userFlags, parseArguments);
 }
 
 /** Returns the action and the user's name. It runs before the command connects to the cluster. */
@@ -148,6 +154,7 @@ async function add(
   if (existing) warnOfLostRights(existing, settings, outside);
   // The default user should not have every key once there are other users.
   if (name === DEFAULT_USER && isDefaultOpen(userCount, rights)) warn(outside, OPEN_DEFAULT_NOTICE);
+  // A user has two valid secrets at most. A new one during an overlap is a third, so it revokes the oldest.
   if (secret !== null && existing?.overlapUntilMs !== undefined) {
     const what = `the oldest secret of ${name} has ended now, although its overlap ran until ${formatTimeOfDay(existing.overlapUntilMs)}`;
     warn(outside, `${what}; give the new secret to each program that still has that one`);
@@ -210,12 +217,9 @@ function reportUser(
 
   // Scripts save the standard output, so it has only the secret, and with `isExact` not even a newline.
   if (texts["json"] === undefined) outside.err(`${visible(summary)}\n${SECRET_NOTICE}`);
-  return {
-    json: { name, secret, ...rights },
-    text: secret,
-    isExact: true,
-    ...(file !== undefined && { code: Exit.output }),
-  };
+  const printed = { json: { name, secret, ...rights }, text: secret, isExact: true };
+  const hasSaveFailed = file !== undefined;
+  return hasSaveFailed ? { ...printed, code: Exit.output } : printed;
 }
 
 /** Rejects a file that cannot be written, or that may hold the only copy of another secret. */
@@ -227,9 +231,10 @@ function checkSecretFile(file: string, name: string, existing: ListedUser | unde
   } catch (error) {
     throw new InvalidArgumentError(`--save-secret cannot use ${file} (${(error as Error).message}); name another file`);
   }
-  // The name in a secret proves nothing, because another cluster may have a user of that name.
+
+  // The file holds this user's secret if its seed gives the public key that the cluster stores, the verifier. Comparing
+  // users' names would not do, because another cluster may have a user of the same name.
   const seed = parseUserSecret(text)?.seed;
-  // The cluster stores only the verifier, the public key that derives from the secret's seed.
   const isCurrent = seed && existing?.verifier && Buffer.compare(verifierOf(seed), existing.verifier) === 0;
   if (text === "" || isCurrent) return;
   const what = `${file} holds something other than the current secret of user ${name} in this cluster`;
@@ -267,7 +272,8 @@ async function remove(
   const { users, remembersRemoved } = await client.users.read(limits.timeoutMs);
   await client.users.remove(name, limits);
 
-  // Unless the cluster remembers removed users, it treats their certificates like those of any unknown name.
+  // A cluster remembers removed users only from version 3 of its protocol on. Before that, it treats their certificates
+  // like those of any unknown name, as the user "default". The remedy is to add the user again, without any rights.
   const defaultUser = users.find((user) => user.name === DEFAULT_USER);
   const hasDefaultRights = defaultUser !== undefined && defaultUser.read.length + defaultUser.write.length > 0;
   if (!remembersRemoved && name !== DEFAULT_USER && hasDefaultRights) {

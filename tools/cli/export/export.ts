@@ -21,7 +21,7 @@ import { supports } from "../../../service/features.js";
 import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
 import { addCommand, readFlags, warn, type CommandSpec } from "../command.js";
 import { interruptible } from "../interruption.js";
-import { blame } from "../options.js";
+import { reportAs } from "../options.js";
 import { isOfDirectory, storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { isClosedPipe } from "../output.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
@@ -81,7 +81,7 @@ export function exportCommand(program: Command, outside: Outside): void {
 /** Resolves to false if the reader has closed the pipe because it has seen enough, as `head` does. */
 async function isCompleted(writing: Promise<void>): Promise<boolean> {
   try {
-    await writing.catch(blame("export"));
+    await writing.catch(reportAs("export"));
     return true;
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;

@@ -1,4 +1,5 @@
 // `kvraft list`, `watch` and `txn`, the commands that work on several keys. store.ts has the commands for one key.
+// They call the store through `client.clerk`, the library's key/value client.
 
 import type { Command } from "commander";
 
@@ -24,7 +25,7 @@ import {
 } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
-import { blame, type CommandResult } from "../options.js";
+import { reportAs, type CommandResult } from "../options.js";
 import { addStoreActions, storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
@@ -77,7 +78,8 @@ export function keyCommands(program: Command, outside: Outside): void {
   addTxnCommand(program, outside);
 }
 
-function checked(args: readonly string[]): Promise<readonly string[]> {
+/** Rejects arguments that are not UTF-8. It returns a promise, because a command's parser of arguments must. */
+function requireUtf8(args: readonly string[]): Promise<readonly string[]> {
   checkArguments(args);
   return Promise.resolve(args);
 }
@@ -91,33 +93,34 @@ function addListCommand(program: Command, outside: Outside): void {
     "list",
     (context, [prefix = ""], texts) => list(context, prefix, texts, outside),
     listFlags,
-    checked,
+    requireUtf8,
     LIST_FOOTER,
   );
 }
 
 async function list(context: StoreContext, prefix: string, texts: Texts, outside: Outside): Promise<CommandResult> {
   const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
-  const given = listOptions(flags);
-  checkArguments([given.from ?? "", given.after ?? ""]);
-  if (given.from !== undefined && given.after !== undefined) {
+  const typedRange = listOptions(flags);
+  const { from, after } = typedRange;
+  checkArguments([from ?? "", after ?? ""]);
+  if (from !== undefined && after !== undefined) {
     throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
   }
-  await warnOfStart(context, prefix, given, outside);
+  await warnOfStart(context, prefix, typedRange, outside);
 
-  const range = withinPrefix(prefix, given);
+  // A start outside the prefix selects all keys or none. `withinPrefix` replaces it with bounds that do the same.
+  const range = withinPrefix(prefix, typedRange);
   if (count) return countList(context, prefix, limit, range);
   const { entries, revision, more } = await listPages(context, prefix, limit, range).catch((error: unknown) => {
     // In a sharded store, one list covers only one folder (a key's part before its first "/").
     if (!(error instanceof CrossFolderError)) throw error;
-    // `blame` makes an error name the command, instead of the Clerk's call.
-    return scanShards(context, prefix, limit, range).catch(blame("list"));
+    return scanShards(context, prefix, limit, range).catch(reportAs("list"));
   });
 
   const { keysOnly, withTtl } = flags;
   const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
   if (entries.length === 0) {
-    return { json, text: `no key${describeStart(given)} begins with ${visibleJson(prefix)}`, isNo: true };
+    return { json, text: `no key${describeStart(typedRange)} begins with ${visibleJson(prefix)}`, isNo: true };
   }
   const rowOf = (entry: Entry): Entry["value"][] => [
     entry.key,
@@ -150,12 +153,11 @@ async function listPages(
   let revision = 0;
   let more = true;
   while (more && entries.length < limit) {
-    const page = await client.clerk.list(prefix, {
-      ...limits,
-      ...range,
-      limit: Math.min(limit - entries.length, PAGE_KEYS),
-      ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
-    });
+    // Later pages are read at the revision of the first, so that the whole list is consistent.
+    const last = entries.at(-1);
+    const continuation = last === undefined ? {} : { at: revision, after: last.key };
+    const pageLimit = Math.min(limit - entries.length, PAGE_KEYS);
+    const page = await client.clerk.list(prefix, { ...limits, ...range, limit: pageLimit, ...continuation });
     entries.push(...page.entries);
     ({ revision, more } = page);
   }
@@ -172,6 +174,7 @@ async function countList(
   // `countKeys` has no `reverse`, so the start of a descending list becomes the end of its range. That end is
   // exclusive, so to include `from` it is the next possible key, which has a NUL appended.
   const reverseEnd = from === undefined ? after : `${from}\0`;
+  // No flag sets `before`. Only `withinPrefix` does, and only for an ascending list.
   const bounds = reverse ? { before: reverseEnd } : { from, after, before };
   const count = Math.min(limit, await countKeys(client.clerk, prefix, { ...limits, ...bounds }));
   return { json: { count }, text: String(count) };
@@ -189,8 +192,9 @@ async function scanShards(
   try {
     for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
   } catch (error) {
-    // The error's own message says to continue after the last key that was read, but no key has been printed yet. A
-    // `RecalledError` keeps its message, which says to start over.
+    // A `CompactedError` advises to continue after the last key that was read, but no key has been printed yet. Its
+    // subclass `RecalledError` means that a faulty replica may have served earlier pages, and rightly says to start
+    // over.
     if (error instanceof CompactedError && !(error instanceof RecalledError)) {
       error.message = "list: keys changed while they were read; try again, or read pages with --limit and --after";
     }
@@ -201,10 +205,10 @@ async function scanShards(
 
 // ---- watch ----------------------------------------------------------------------------------------------------------
 
-/** A watch prints as it goes, so it is no action with one result, and opens its store itself. */
+/** `addStoreActions` prints one result at the end. A watch prints as it goes, so it opens its store itself. */
 function addWatchCommand(program: Command, outside: Outside): void {
   addCommand(program, outside, { name: "watch", flags: { ...watchFlags, ...storeFlags } }, async (texts, args) => {
-    const [prefix = ""] = await checked(args);
+    const [prefix = ""] = await requireUtf8(args);
     const { from } = readFlags(watchFlags, texts);
     const isJson = texts["json"] !== undefined;
     // A watch lasts long, so it must not take one of the connections that a node reserves for operators.
@@ -226,7 +230,7 @@ async function watch(
   // A watch waits through outages without limit, so a read beside it finds out whether the cluster serves at all.
   let failure: unknown;
   const probe = client.clerk.list(prefix, { ...limits, signal: stop.signal, limit: 1, keysOnly: true });
-  probe.catch(blame("watch")).catch((error: unknown) => {
+  probe.catch(reportAs("watch")).catch((error: unknown) => {
     if (!(error instanceof TimeoutError)) return;
     failure = error;
     stop.abort();
@@ -264,18 +268,19 @@ const changeOf = (change: Change): object =>
 
 function addTxnCommand(program: Command, outside: Outside): void {
   // The negative result goes to standard output, because it has the values that the "else" operations have read.
-  const add = addStoreActions(program, outside, outside.out, addsKeys);
+  const add = addStoreActions(program, outside, outside.out, mayCreateStore);
   const parse = (args: readonly string[]): Promise<Parsed> => readTransaction(args, outside);
   add("txn", (context, transaction) => transact(context, transaction, outside), {}, parse, TXN_FOOTER);
 }
 
-function addsKeys({ steps, otherwise }: Parsed): boolean {
+/** If --data-dir names a directory without a store, only a transaction that may add keys creates one. */
+function mayCreateStore({ steps, otherwise }: Parsed): boolean {
   return [...steps, ...otherwise].some(([kind]) => kind === "put" || kind === "append");
 }
 
 /** Parses the arguments or, if there are none, the lines of standard input. */
 async function readTransaction(args: readonly string[], outside: Outside): Promise<Parsed> {
-  if (args.length > 0) return parseTransaction(await checked(args));
+  if (args.length > 0) return parseTransaction(await requireUtf8(args));
   const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
   const bad = lines.findIndex((line) => line.includes("\uFFFD"));
   if (bad >= 0) {
@@ -291,7 +296,7 @@ async function transact(
 ): Promise<CommandResult> {
   const { ok, revision, results } = await client.clerk
     .compare(comparisons, steps, otherwise, limits)
-    .catch(blame("txn"));
+    .catch(reportAs("txn"));
 
   // There is one result for each operation that has run. The text shows only those of the gets.
   const executed = ok ? steps : otherwise;

@@ -4,7 +4,7 @@
 import { countKeys, toByteString, type ListOptions } from "../../../kvraft/internal.js";
 import { visibleJson } from "../../../runtime/index.js";
 import { warn } from "../command.js";
-import { blame } from "../options.js";
+import { reportAs } from "../options.js";
 import type { Outside } from "../outside.js";
 import type { StoreContext } from "../store-options.js";
 import { hasEscape } from "./cells.js";
@@ -27,7 +27,7 @@ export async function warnOfStart(
 
   if (!hasEscape(start)) return;
   const onlyStart = { ...limits, from: start, before: `${start}\0` };
-  const stored = await countKeys(client.clerk, prefix, onlyStart).catch(blame("list"));
+  const stored = await countKeys(client.clerk, prefix, onlyStart).catch(reportAs("list"));
   if (stored > 0) return;
   const problem = `the key of ${flag} is not stored, and its escapes are not decoded, so keys may be skipped or repeated`;
   warn(outside, `${problem}; take the key from the output of --json`);

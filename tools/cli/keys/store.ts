@@ -15,7 +15,7 @@ import {
   visibleJson,
 } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
-import { blame, duration, type CommandResult } from "../options.js";
+import { reportAs, duration, type CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments, readValue, textFlags, valueFlags, valueOf } from "../value.js";
@@ -95,7 +95,7 @@ export function storeCommands(program: Command, outside: Outside): void {
     [key = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
-    const found = await client.clerk.entry(key, limits).catch(blame("get"));
+    const found = await client.clerk.entry(key, limits).catch(reportAs("get"));
     if (found === null) {
       return { json: { key, value: null, version: 0 }, text: `no key ${visibleJson(key)}`, isNo: true };
     }
@@ -117,9 +117,9 @@ export function storeCommands(program: Command, outside: Outside): void {
   const remove = async (context: StoreContext, [key = ""]: readonly string[], texts: Texts): Promise<CommandResult> => {
     const { client, limits } = context;
     const { prefix, dryRun } = readFlags(deleteFlags, texts);
-    if (dryRun) return previewDelete(context, key).catch(blame("del"));
+    if (dryRun) return previewDelete(context, key).catch(reportAs("del"));
     if (prefix) {
-      const deleted = await client.clerk.deleteRange(key, limits).catch(blame("del"));
+      const deleted = await client.clerk.deleteRange(key, limits).catch(reportAs("del"));
       return { json: { prefix: key, deleted }, text: describeDelete("deleted", deleted, key), isNo: deleted === 0 };
     }
     const existed = await client.clerk.delete(key, limits);
@@ -168,7 +168,7 @@ async function touch({ client, limits }: StoreContext, [key, ttlMs]: [string, nu
 }
 
 async function timeLeft({ client, limits }: StoreContext, [key = ""]: readonly string[]): Promise<CommandResult> {
-  const found = await client.clerk.entry(key, limits).catch(blame("ttl"));
+  const found = await client.clerk.entry(key, limits).catch(reportAs("ttl"));
   if (found === null) return { json: { key, exists: false }, text: `no key ${visibleJson(key)}`, isNo: true };
   const { remainingMs = null, ttlMs = null, lease } = found;
   if (ttlMs !== null && remainingMs === null) {
@@ -198,7 +198,7 @@ async function compareAndSet(
   }
   const deadline = performance.now() + limits.timeoutMs;
   do {
-    const found = await clerk.entry(key, limits).catch(blame("cas"));
+    const found = await clerk.entry(key, limits).catch(reportAs("cas"));
     if (found === null) {
       return {
         json: { key, ok: false, value: null, version: 0 },

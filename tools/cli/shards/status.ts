@@ -4,7 +4,7 @@
 import { KvraftError, visibleLine } from "../../../runtime/index.js";
 import type { ShardsStatus } from "../../../server/shards/store-status.js";
 import { folderOf, shardOf } from "../../../shards/internal.js";
-import { blame, type ClientContext, type CommandResult } from "../options.js";
+import { reportAs, type ClientContext, type CommandResult } from "../options.js";
 import { bytes, table } from "../table.js";
 
 type Group = ShardsStatus["groups"][number];
@@ -27,7 +27,7 @@ export async function showStatus(context: ClientContext, all: boolean, columns: 
   const { client, limits } = context;
   // --timeout limits the reading of the map. The status also measures rates, and waits a while for groups that are
   // down.
-  await client.shards.controller().state(limits).catch(blame("shards"));
+  await client.shards.controller().state(limits).catch(reportAs("shards"));
   const status = await client.shards.status({ timeoutMs: limits.timeoutMs + SAMPLING_MS });
   const crowded = crowdedShard(status);
   const folder = crowded === undefined ? undefined : await mainFolder(context, status, crowded);

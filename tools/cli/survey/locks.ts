@@ -9,7 +9,7 @@ import type { Entry } from "../../../kvraft/internal.js";
 import { integer, realRuntime, setting, timeOfDay, type KvraftError } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
 import { fieldOf } from "../keys/cells.js";
-import { blame, type CommandResult } from "../options.js";
+import { reportAs, type CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { table } from "../table.js";
@@ -57,7 +57,7 @@ export function locksCommand(program: Command, outside: Outside): void {
     const [name = ""] = args;
     const { limit } = readFlags(locksFlags, texts);
     const readable = await readableParts(context, [LOCKS + name, JOBS + name], outside);
-    const { queues, more } = await readQueues(context, readable, limit).catch(blame("locks"));
+    const { queues, more } = await readQueues(context, readable, limit).catch(reportAs("locks"));
     const nowMs = timeOfDay(outside.runtime ?? realRuntime());
     const locks = Array.from(queues, ([prefix, queue]) => {
       const [kind, root] = prefix.startsWith(JOBS) ? ["job", JOBS] : ["lock", LOCKS];

@@ -8,7 +8,7 @@ import type { SizeRow } from "../../../kvraft/survey.js";
 import { integer, realRuntime, setting, visibleJson } from "../../../runtime/index.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
 import { readFlags, warn, type Texts } from "../command.js";
-import { blame, type CommandResult } from "../options.js";
+import { reportAs, type CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { table } from "../table.js";
@@ -36,7 +36,7 @@ export function usageCommand(program: Command, outside: Outside): void {
     const { depth, limit } = readFlags(usageFlags, texts);
     const readable = await readableParts(context, [prefix], outside);
     const tally = await tallyOf(context, readable, () => new Tally(prefix, depth, limit), outside).catch(
-      blame("usage"),
+      reportAs("usage"),
     );
     const largest = tally.largestKeys().map(([key, size]) => ({ key, bytes: size }));
     const history = await historyUsage(context, (outside.runtime ?? realRuntime()).clock);

@@ -9,17 +9,17 @@ import { decodeText } from "../../../server/config/typed-files.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
 import { checkPlan, type Outcome, type Plan } from "../../sweep/index.js";
-import { planOf, programOf, STUCK, type Drawing } from "../../sweep/runner/index.js";
+import { planOf, programOf, STUCK, type PlanKind } from "../../sweep/runner/index.js";
 import { modesOf, replayCommand } from "./format.js";
 
 /**
- * Generates the plan of a seed, or reads a plan from a file. `drawing` has the engine and mode for a seed. A file
+ * Generates the plan of a seed, or reads a plan from a file. `planKind` has the engine and mode for a seed. A file
  * specifies its own engine.
  * @throws InvalidArgumentError if `source` is neither.
  */
-export function readPlan(source: string, drawing: Drawing = { engine: "raft" }): Plan {
+export function readPlan(source: string, planKind: PlanKind = { engine: "raft" }): Plan {
   const seed = seedOf(source);
-  return seed === null ? readPlanFile(source, checkOrdinaryPlan) : planOf(seed, drawing);
+  return seed === null ? readPlanFile(source, checkOrdinaryPlan) : planOf(seed, planKind);
 }
 
 /** Tells the plan of a fleet (several clusters, see fleet.ts) from other plans, before either is validated. */
@@ -75,12 +75,12 @@ export async function makeFolder(name: string, dir: string): Promise<void> {
  * Writes the plan of a failed seed and, if it `canRun` again, a record of the run. Resolves to the record's file, or
  * null.
  */
-export type KeepFailure = (base: string, seed: number, canRun: boolean) => Promise<string | null>;
+export type SaveFailure = (base: string, seed: number, canRun: boolean) => Promise<string | null>;
 
-/** Keeps failures as HTML pages. */
-export function keepAsPage(drawing: Drawing): KeepFailure {
+/** Saves failures as HTML pages. */
+export function saveAsPage(planKind: PlanKind): SaveFailure {
   return async (base, seed, canRun) => {
-    const plan = planOf(seed, drawing);
+    const plan = planOf(seed, planKind);
     writePlan(`${base}.json`, plan);
     if (!canRun) return null;
     await writePage(`${base}.html`, plan, replayCommand(plan));
@@ -89,28 +89,28 @@ export function keepAsPage(drawing: Drawing): KeepFailure {
 }
 
 /**
- * Writes the sweep's summary, and a plan and a record for each failure. Calls `onKept` with the files of each failure.
+ * Writes the sweep's summary, and a plan and a record for each failure. Calls `onSaved` with the files of each failure.
  * Returns null, or the error that stopped it, such as a full disk. It does not throw that error, so that the caller can
  * still print the findings.
  */
-export async function keepResults(
+export async function saveResults(
   dir: string,
-  drawing: Drawing,
+  planKind: PlanKind,
   summary: unknown,
   failures: readonly Outcome[],
-  keep: KeepFailure,
-  onKept: (seed: number, record: string | null, planFile: string) => void,
+  save: SaveFailure,
+  onSaved: (seed: number, record: string | null, planFile: string) => void,
 ): Promise<KvraftError | null> {
   try {
     writeText(join(dir, SUMMARY), `${JSON.stringify(summary, null, 2)}\n`);
-    const { engine } = drawing;
+    const { engine } = planKind;
     for (const { seed, violation } of failures) {
-      const name = [...(engine === "raft" ? [] : [engine]), ...modesOf(drawing), "seed", seed].join("-");
+      const name = [...(engine === "raft" ? [] : [engine]), ...modesOf(planKind), "seed", seed].join("-");
       // A run that never ends cannot be recorded, and one that crashed its worker (its violation has `seq` 0) would
       // crash this thread too.
       const canRun = violation?.rule !== STUCK && violation?.seq !== 0;
       const base = join(dir, name);
-      onKept(seed, await keep(base, seed, canRun), `${base}.json`);
+      onSaved(seed, await save(base, seed, canRun), `${base}.json`);
     }
     return null;
   } catch (error) {

@@ -10,7 +10,7 @@ import type { EngineName } from "../../sweep/index.js";
 import { checkFleetRun, shrinkFleet, type Tally } from "../../sweep/runner/index.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
-import { readPlanFile, seedOf, writePlan, type KeepFailure } from "./files.js";
+import { readPlanFile, seedOf, writePlan, type SaveFailure } from "./files.js";
 import { describeStop, verdictLine } from "./format.js";
 
 interface FleetFlags {
@@ -65,8 +65,8 @@ export async function shrinkFleetPlan(
   return Exit.no;
 }
 
-/** Keeps failures as logs. */
-export function keepAsLog(engine: EngineName): KeepFailure {
+/** Saves failures as logs. */
+export function saveAsLog(engine: EngineName): SaveFailure {
   return async (base, seed, canRun) => {
     const plan = generateFleetPlan(seed, engine);
     writePlan(`${base}.json`, plan);

@@ -15,7 +15,7 @@ import {
   type Outcome,
   type Plan,
 } from "../../sweep/index.js";
-import type { Drawing, Shrunk, Tally, Unreached } from "../../sweep/runner/index.js";
+import type { PlanKind, Shrunk, Tally, Unreached } from "../../sweep/runner/index.js";
 
 /**
  * A short sweep of fleets misses hundreds of pairs of features, so only this many unreached names are printed. The
@@ -57,9 +57,9 @@ function describeFaults(kinds: readonly FaultKind[]): string {
 }
 
 /** Formats a failure as one line, with everything needed to reproduce it. */
-export function failureLine({ seed, violation }: Outcome, plan: string, drawing: Drawing, code: string): string {
+export function failureLine({ seed, violation }: Outcome, plan: string, planKind: PlanKind, code: string): string {
   const what = violation === null ? "" : describeViolation(violation);
-  return `FAILED seed ${seed} of ${code} [${plan}] ${what} | replay: ${replayCommand({ ...drawing, seed })}`;
+  return `FAILED seed ${seed} of ${code} [${plan}] ${what} | replay: ${replayCommand({ ...planKind, seed })}`;
 }
 
 /** A sweep's options, or a plan. A field is set if the mode of that name is on. */
@@ -82,7 +82,7 @@ export const STORED_PLANS = "test/tools/sweep/regressions";
 /**
  * Says where a failure's files are, and how to keep it as a regression test. A run without a `record` cannot be shrunk.
  */
-export function keepLines(seed: number, record: string | null, planFile: string, { fleet }: Modes): string {
+export function describeSavedFailure(seed: number, record: string | null, planFile: string, { fleet }: Modes): string {
   const target = `${STORED_PLANS}/NAME.json`;
   if (record === null) return `seed ${seed}: to keep it, add a field "about" to ${planFile} and move it to ${target}\n`;
   const shrink = shrinkCommand(planFile, { fleet });
@@ -120,10 +120,10 @@ export function describeStop<P>(
 }
 
 /** Summarizes the results of a sweep. */
-export function describeSweep(tally: Tally, seconds: number, warmRate: number): string {
+export function describeSweep(tally: Tally, seconds: number, warmSeedsPerSecond: number): string {
   const { neverReached, failures, seeds, simulatedMs, operations } = tally;
-  // `warmRate` is the number of seeds per second in the second half of the sweep.
-  const warm = warmRate > 0 ? ` (${Math.round(warmRate)} in the second half)` : "";
+  // `warmSeedsPerSecond` is the number of seeds per second in the second half of the sweep.
+  const warm = warmSeedsPerSecond > 0 ? ` (${Math.round(warmSeedsPerSecond)} in the second half)` : "";
   const more = neverReached.length - MAX_NAMES;
   const names = `${neverReached.slice(0, MAX_NAMES).join(", ")}${more > 0 ? `, and ${more} more` : ""}`;
   return (

@@ -1,6 +1,9 @@
 // `kvraft sweep`, the command line of the deterministic simulation tests in tools/sweep. Each seed generates a plan: a
 // cluster, its clients' operations and its faults. The command runs many seeds and checks their invariants, replays one
 // run (--replay), or reduces a failing plan to a smaller one that still fails (--shrink).
+//
+// By default a run simulates only the consensus engine and the key/value store. --nodes simulates whole server nodes,
+// with their transport too. Observers follow a run's events to check it, and must not influence it.
 
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -29,10 +32,10 @@ import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, SWEEP_MODES } from 
 import { addCommand, readFlags } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
-import { keepAsPage, keepResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
+import { saveAsPage, saveResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
 import type * as FleetModule from "./fleet.js";
 import { codeLines, coverageLines, describePlan, describeStop, describeSweep } from "./format.js";
-import { failureLine, faultLines, keepLines, replayCommand, verdictLine } from "./format.js";
+import { failureLine, faultLines, describeSavedFailure, replayCommand, verdictLine } from "./format.js";
 import { checkModes } from "./modes.js";
 import { Progress } from "./progress.js";
 import { parseSeedList } from "./seed-list.js";
@@ -83,6 +86,7 @@ const sweepFlags = {
     "<file>",
     "with --shrink: file for the test (default: seed-N.test.ts), or a .json file for the plan alone",
   ),
+  // A stored plan must say what it tests, or --plans rejects it.
   about: setting(nonEmpty, undefined, "<sentence>", "with --shrink: what the plan exercises, which --plans requires"),
   quiet: setting(boolean, false, "", "with --replay: print only the verdict"),
 };
@@ -181,7 +185,7 @@ async function runSweep(
     stuckMs: STUCK_MS,
     signal,
     // Code coverage is collected only in worker threads, and with --workers 1 the seeds run in this thread.
-    watchesCode: coverage && workers > 1 && !fleet,
+    collectsCodeCoverage: coverage && workers > 1 && !fleet,
     seconds: flags.seconds ?? Infinity,
     onRun: (tally, outcome) => {
       if (!outcome.ok) {
@@ -197,20 +201,21 @@ async function runSweep(
 
 /** Saves the summary and the failures in --dir, prints the findings, and returns the exit code. */
 async function reportSweep(
-  { tally, seconds, unreached, warmRate }: SweepResult,
+  { tally, seconds, unreached, warmSeedsPerSecond }: SweepResult,
   { firstSeed, version, fleetModule }: SweepSetup,
   flags: SweepFlags,
   { out, err }: Outside,
 ): Promise<number> {
   const { checkDeterminism, coverage, dir, engine, nodes, shards, fleet, json, seeds, workers } = flags;
   const settings = { code: version, engine, nodes, shards, fleet, firstSeed, count: seeds, workers, checkDeterminism };
-  const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond: warmRate };
+  // The warm rate is that of the sweep's second half, after the JIT compiler has warmed up.
+  const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond };
   const summary = { ...settings, ...rates, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
 
-  const saveFailure = fleetModule?.keepAsLog(engine) ?? keepAsPage(flags);
+  const saveFailure = fleetModule?.saveAsLog(engine) ?? saveAsPage(flags);
   const printSavedFiles = (seed: number, record: string | null, planFile: string): void =>
-    err(keepLines(seed, record, planFile, flags));
-  const writeError = await keepResults(dir, flags, summary, tally.failures, saveFailure, printSavedFiles);
+    err(describeSavedFailure(seed, record, planFile, flags));
+  const writeError = await saveResults(dir, flags, summary, tally.failures, saveFailure, printSavedFiles);
 
   if (json) {
     out(`${JSON.stringify(summary)}\n`);
@@ -220,7 +225,7 @@ async function reportSweep(
       : [...coverageLines(tally), ...codeLines(unreached)];
     if (coverage) out(`${lines.join("\n")}\n`);
     const where = writeError === null ? `summary in ${join(dir, "summary.json")}` : "not all of it could be written";
-    out(`${describeSweep(tally, seconds, warmRate)}; ${where}\n`);
+    out(`${describeSweep(tally, seconds, warmSeedsPerSecond)}; ${where}\n`);
   }
 
   if (writeError !== null) {
@@ -239,6 +244,7 @@ function checkEngine(plan: Pick<Plan, "engine">, source: string, { engine }: Swe
 
 async function replayOne(plan: Plan, source: string, flags: SweepFlags, outside: Outside): Promise<number> {
   if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
+  // --check-determinism makes no recording, so `checkModes` has rejected it together with --inspect.
   const outcome = flags.checkDeterminism
     ? await checkPlanRun(plan, { checkDeterminism: true })
     : await runAndShow(plan, source, flags, outside);
@@ -248,9 +254,9 @@ async function replayOne(plan: Plan, source: string, flags: SweepFlags, outside:
 
 /** Runs a plan, writes its page for --inspect, and prints its events unless --json or --quiet is given. */
 async function runAndShow(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<Outcome> {
-  const replay = seedOf(source) !== null ? replayCommand(plan) : shell`npx kvraft sweep --replay ${source}`;
+  const command = seedOf(source) !== null ? replayCommand(plan) : shell`npx kvraft sweep --replay ${source}`;
   const program = await programOf(plan);
-  const { record, outcome } = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });
+  const { record, outcome } = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay: command, program });
   if (flags.inspect !== undefined) writeInspector(flags.inspect, record);
   if (flags.json || flags.quiet) return outcome;
 

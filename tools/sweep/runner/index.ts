@@ -6,7 +6,7 @@ export {
   checkPlanRun,
   planOf,
   programOf,
-  type Drawing,
+  type PlanKind,
   SWEEP_MODES,
   type SweepMode,
 } from "./judge.js";

@@ -25,7 +25,7 @@ export const SWEEP_MODES = ["nodes", "shards", "fleet"] as const;
 export type SweepMode = (typeof SWEEP_MODES)[number];
 
 /** Selects which plans are generated from seeds. At most one mode is true. */
-export interface Drawing extends Readonly<Partial<Record<SweepMode, boolean | undefined>>> {
+export interface PlanKind extends Readonly<Partial<Record<SweepMode, boolean | undefined>>> {
   readonly engine: EngineName;
 }
 
@@ -35,11 +35,11 @@ const LEAST_BYTES_PER_MS = 4 << 10;
 /** A client notices a cut link after two pings, and may just have begun an attempt that waits as long again. */
 const NOTICE_CUT_MS = 4000;
 
-export function planOf(seed: number, drawing: Drawing): Plan {
-  return withSlowness(fastPlanOf(seed, drawing));
+export function planOf(seed: number, planKind: PlanKind): Plan {
+  return withSlowness(fastPlanOf(seed, planKind));
 }
 
-function fastPlanOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
+function fastPlanOf(seed: number, { engine, nodes, shards }: PlanKind): Plan {
   if (shards) return withShardedScaleLoad(generateShardedPlan(seed, engine));
   const drawn = generatePlan(seed, engine);
   if (!nodes) return drawn;
@@ -92,7 +92,7 @@ export async function programOf({ nodes }: Plan): Promise<MakeProgram | undefine
 }
 
 /** Selects the plans, and how they are checked. */
-export interface CheckOptions extends Drawing {
+export interface CheckOptions extends PlanKind {
   /** Runs each plan twice, the second time unobserved, and compares the hashes. */
   readonly checkDeterminism: boolean;
 }

@@ -21,7 +21,7 @@ export interface SweepOptions extends CheckOptions {
   readonly maxFailures: number;
   readonly signal: AbortSignal;
   /** Collects code coverage of the product, which takes about twice as long. */
-  readonly watchesCode: boolean;
+  readonly collectsCodeCoverage: boolean;
   /** Called after every run. */
   readonly onRun: (tally: Tally, outcome: Outcome) => void;
 }
@@ -30,7 +30,7 @@ export interface Swept {
   readonly tally: Tally;
   readonly seconds: number;
   /** Seeds per second from the middle of the sweep on, after JIT warm-up. 0 if the sweep ended before that. */
-  readonly warmRate: number;
+  readonly warmSeedsPerSecond: number;
   /** The product's functions and branches that no seed entered, or null if coverage was not collected. */
   readonly unreached: readonly Unreached[] | null;
 }
@@ -46,7 +46,7 @@ async function makeTally({ engine, nodes, shards, fleet }: SweepOptions): Promis
 export async function sweep(options: SweepOptions): Promise<Swept> {
   const { engine, count, maxFailures, onRun, seeds, signal } = options;
   const tally = await makeTally(options);
-  const code = options.watchesCode ? new CodeTally(engine, options.shards) : null;
+  const code = options.collectsCodeCoverage ? new CodeTally(engine, options.shards) : null;
   const enough = new AbortController();
   const begun = performance.now();
   let middle: { seeds: number; at: number } | undefined;
@@ -63,6 +63,6 @@ export async function sweep(options: SweepOptions): Promise<Swept> {
     },
   });
   const ended = performance.now();
-  const warmRate = middle === undefined ? 0 : (1000 * (tally.seeds - middle.seeds)) / (ended - middle.at);
-  return { tally, seconds: (ended - begun) / 1000, warmRate, unreached: code?.unreached ?? null };
+  const warmSeedsPerSecond = middle === undefined ? 0 : (1000 * (tally.seeds - middle.seeds)) / (ended - middle.at);
+  return { tally, seconds: (ended - begun) / 1000, warmSeedsPerSecond, unreached: code?.unreached ?? null };
 }
