@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 
-import { messageGist } from "../../tools/inspector/page/format.js";
+import { messageGist } from "../../tools/inspector/page/message-text.js";
 import type { Message, Run } from "../../tools/inspector/page/run.js";
 import { entryLabel, messageLabel } from "../../tools/inspector/page/stage/labels.js";
 import { standingOf, States, type ServerState } from "../../tools/inspector/page/state.js";

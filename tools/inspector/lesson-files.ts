@@ -9,7 +9,7 @@ import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 import { EventKind, type RunRecord } from "../../sim/internal.js";
 import { checkLesson, findStops, planOfLesson, type Lesson, type Stops } from "./lesson.js";
 import { Run } from "./page/run.js";
-import { eventText } from "./page/format.js";
+import { eventText } from "./page/event-text.js";
 import { recordPlan } from "./recording.js";
 
 const ENDING = ".json";

@@ -22,6 +22,9 @@ import { States } from "./page/state.js";
 import { checkNames, namesIn, readSentence, type Cast, type Genre } from "./sentences.js";
 import { checkStagePlan, type StagePlan } from "./sharded-plan.js";
 
+/** The settings of either engine. A plan stores them under the key `raft` for Paxos too. */
+type EngineSettings = Plan["raft"];
+
 /** One stop of a lesson. */
 export interface Step {
   /**
@@ -57,7 +60,7 @@ export interface Lesson {
   /** Extra latency in ms for every message to or from a server, by server name. */
   readonly far?: Readonly<Record<string, number>>;
   /** Engine settings that override those of `QUIET`. */
-  readonly settings?: Plan["raft"];
+  readonly settings?: EngineSettings;
   readonly happens: readonly ScriptEvent[];
   readonly steps: readonly Step[];
 }
@@ -70,7 +73,7 @@ const DELAY_MS = 40;
 /** How long the run continues after the last scripted event. */
 const CALM_MS = 3000;
 /** The latest time at which a scripted event may happen. */
-export const MOST_MS = 50_000;
+export const LATEST_EVENT_MS = 50_000;
 export const MOST_SERVERS = 7;
 /** The limit on the clients of a demo's script. An event that names a higher client is rejected. */
 const MOST_SCRIPT_CLIENTS = 50;
@@ -81,7 +84,7 @@ const MOST_SHARDED_SERVERS = 4;
  * The protocol as the paper has it, without the shipped defaults that add messages (pre-vote) or end a leadership early
  * (check-quorum). Heartbeats are rare enough to see everything else between them.
  */
-const QUIET: Plan["raft"] = {
+const QUIET: EngineSettings = {
   heartbeatMs: 250,
   electionTimeoutMinMs: 500,
   electionTimeoutMaxMs: 2000,
@@ -89,13 +92,26 @@ const QUIET: Plan["raft"] = {
   checkQuorum: false,
 };
 
-const scriptEvent: Check<ScriptEvent> = (value, field) => {
+/** The value of maxRaftState that turns automatic snapshots off. */
+const NO_SNAPSHOTS = -1;
+
+/** A store and a disk that stay out of a lesson's way: no session expires, and writes take no time. */
+const STORE: Plan["kv"] = {
+  maxRaftState: NO_SNAPSHOTS,
+  maxSessions: 100,
+  readMode: "barrier",
+  sessionIdleMs: 10 * LATEST_EVENT_MS,
+};
+const STORAGE: Plan["storage"] = { segmentBytes: 1 << 16, recordBytes: 1 << 20, diskFullRetryMs: 50 };
+const INSTANT_DISK: Plan["disk"] = { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 };
+
+const checkEvent: Check<ScriptEvent> = (value, field) => {
   if (!Array.isArray(value) || value.length !== 2) throw mustBe(field, 'a pair like [500, "S0 times out"]', value);
   const [atMs, text] = value as unknown[];
-  return [integer(0, MOST_MS, "ms")(atMs, `${field}[0]`), nonEmpty(text, `${field}[1]`)];
+  return [integer(0, LATEST_EVENT_MS, "ms")(atMs, `${field}[0]`), nonEmpty(text, `${field}[1]`)];
 };
 
-const distances: Check<Readonly<Record<string, number>>> = (value, field) => {
+const checkDistances: Check<Readonly<Record<string, number>>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, 'an object like { "S2": 60 }', value);
   for (const [name, delayMs] of Object.entries(value)) {
     if (!/^S\d+$/.test(name)) {
@@ -106,34 +122,34 @@ const distances: Check<Readonly<Record<string, number>>> = (value, field) => {
   return value as Readonly<Record<string, number>>;
 };
 
-const settings: Check<Plan["raft"]> = (value, field) => {
+const checkSettings: Check<EngineSettings> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, "an object with settings of the engine", value);
   return value;
 };
 
-const step = allOf({ when: nonEmpty, caption: nonEmpty }, { question: nonEmpty, answer: nonEmpty });
+// `allOf` takes the checks of the required fields, and then those of the optional ones.
+const checkStep = allOf({ when: nonEmpty, caption: nonEmpty }, { question: nonEmpty, answer: nonEmpty });
 
 const HEADINGS = { title: nonEmpty, summary: nonEmpty };
-const REQUIRED = { servers: integer(1, MOST_SERVERS), happens: listOf(scriptEvent, "pairs") };
+const STEPS = { steps: listOf(checkStep, "steps") };
+const REQUIRED = { servers: integer(1, MOST_SERVERS), happens: listOf(checkEvent, "pairs") };
 const OPTIONAL = {
   engine: oneOf(ENGINE_NAMES),
   members: integer(1, MOST_SERVERS),
   sharded: boolean,
-  far: distances,
-  settings,
+  far: checkDistances,
+  settings: checkSettings,
 };
-const steps = listOf(step, "steps");
 
-// `allOf` takes the required fields, and then the optional ones.
-const lessonFields = allOf({ ...HEADINGS, ...REQUIRED, steps }, OPTIONAL);
+const checkLessonFields = allOf({ ...HEADINGS, ...REQUIRED, ...STEPS }, OPTIONAL);
 
 /** Checks the fields of a lesson whose texts may be missing. */
-export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, steps, ...OPTIONAL });
+export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, ...STEPS, ...OPTIONAL });
 
 /** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
 export function checkLesson(value: unknown): Lesson {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("a lesson is a JSON object");
-  const lesson: Lesson = lessonFields(value, "");
+  const lesson: Lesson = checkLessonFields(value, "");
   if (lesson.steps.length === 0) {
     throw new InvalidArgumentError("steps is empty; a lesson needs at least one step", "steps");
   }
@@ -158,8 +174,9 @@ export function planOfLesson(lesson: Lesson): StagePlan {
  * Like `planOfLesson`, but also for the terminal demo's scripts (script-files.ts), which use the same sentences.
  * `genre` says which of the two this is, and `placeOf` names an event of `happens` in errors.
  *
- * An event for which `isSkipped` holds is only checked for its grammar. The demo uses that to run the beginning of a
- * script, and so to find out which server "the leader" is.
+ * A script may say "the leader" in place of a server's name. To find out which server that is, the demo first runs only
+ * the earlier events (script-leaders.ts). It leaves out the others with `isSkipped`, but their grammar is still
+ * checked.
  */
 export function planOfScenario(
   scenario: Scenario,
@@ -172,6 +189,7 @@ export function planOfScenario(
 
   const cast = castOf(scenario, genre);
   const script = new Script(cast);
+  // The skipped events go into a script that never runs.
   const skipped = new Script(cast);
   let lastMs = 0;
   for (const [i, [atMs, what]] of happens.entries()) {
@@ -179,11 +197,13 @@ export function planOfScenario(
     if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
     lastMs = atMs;
 
-    const addEvent = readSentence(SCRIPT_EVENTS, what, field, cast);
-    const problem = addEvent(isSkipped(i) ? skipped : script, atMs);
-    if (problem !== undefined && !isSkipped(i)) {
-      throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
+    const tryToAdd = readSentence(SCRIPT_EVENTS, what, field, cast);
+    if (isSkipped(i)) {
+      tryToAdd(skipped, atMs);
+      continue;
     }
+    const problem = tryToAdd(script, atMs);
+    if (problem !== undefined) throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
   checkSharding(scenario, script);
@@ -198,9 +218,9 @@ export function planOfScenario(
     ...(engine !== "raft" && { engine }),
     servers,
     raft: { ...QUIET, ...scenario.settings },
-    kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: 10 * MOST_MS },
-    storage: { segmentBytes: 1 << 16, recordBytes: 1 << 20, diskFullRetryMs: 50 },
-    disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
+    kv: STORE,
+    storage: STORAGE,
+    disk: INSTANT_DISK,
     network: { ...quietConditions, delayMs: [DELAY_MS, DELAY_MS], noticeMs: [5 * DELAY_MS, 5 * DELAY_MS] },
     far: Object.entries(far).map(([name, delayMs]) => ({ server: Number(name.slice(1)), delayMs })),
     // A sharded lesson has two more clients without scripted operations: the mover, which moves the shard, and the
@@ -208,11 +228,12 @@ export function planOfScenario(
     clients: script.clients(cast.clients + (sharded ? 2 : 0)),
     ...(sharded && { sharding: { mover: cast.clients, moves: script.moves } }),
     faults: script.faults,
-    // Changes of members need a newer cluster version. With an empty list of upgrades, all servers start at the newest.
+    // The simulator can run servers at an older protocol version, which cannot change members. An empty list of
+    // `upgrades` starts them all at the newest.
     ...(hasMemberChanges && { members: { first: members, changes: script.changes }, upgrades: [] }),
     electionTimeouts: script.electionTimeouts,
     chaosMs,
-    // After the script, all servers are healed and must make progress.
+    // After the script, the `core` servers are healed and must make progress. That is all of them here.
     core: { servers: Array.from({ length: servers }, (_, server) => server), others: [] },
     limits: { livenessMs: 10_000, eventsPerSecond: 20_000 },
     interventions: [],
@@ -245,7 +266,8 @@ function castOf({ happens, servers }: Scenario, genre: Genre): Cast {
 /** One sentence of a step's condition. */
 interface Clause {
   readonly text: string;
-  readonly isNow: Moment;
+  /** Whether the sentence is true of the cluster at one event. */
+  readonly holdsIn: Moment;
 }
 
 /** Parses each step's condition into clauses, all of which must hold. */
@@ -254,8 +276,10 @@ function parseConditions(lesson: Lesson): Clause[][] {
   return lesson.steps.map(({ when }, i) => {
     const read = (text: string): Clause => {
       const times = lesson.happens.filter(([, what]) => what === text).map(([atMs]) => atMs);
-      if (times.length > 0) return { text, isNow: ({ event, run }) => times.includes(run.timeAt(event)) };
-      return { text, isNow: readSentence(MOMENTS, text, `steps[${i}].when`, cast) };
+      if (times.length === 0) return { text, holdsIn: readSentence(MOMENTS, text, `steps[${i}].when`, cast) };
+      // A sentence of the lesson's own script holds at the times for which it is scripted.
+      const isAtScriptedTime: Moment = ({ event, run }) => times.includes(run.timeAt(event));
+      return { text, holdsIn: isAtScriptedTime };
     };
     return when.split(" and ").map(read);
   });
@@ -282,7 +306,7 @@ export function findStops(lesson: Lesson, run: Run): Stops {
     const held = new Set<Clause>();
     const holdsAt = (at: number): boolean => {
       const scene = { run, event: at, servers: states.at(at) };
-      const now = clauses.filter(({ isNow }) => isNow(scene));
+      const now = clauses.filter(({ holdsIn }) => holdsIn(scene));
       for (const clause of now) held.add(clause);
       return now.length === clauses.length;
     };

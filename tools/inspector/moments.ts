@@ -169,6 +169,14 @@ export const MOMENTS: readonly Sentence<Moment>[] = [
   }),
 ];
 
-function callOf({ argument, f, key }: { readonly f: string; readonly key: string; readonly argument: string }): string {
-  return argument === "" ? `${f} ${key}` : `${f} ${key} ${argument.replaceAll('"', "")}`;
+function callOf({
+  argument,
+  name,
+  key,
+}: {
+  readonly name: string;
+  readonly key: string;
+  readonly argument: string;
+}): string {
+  return argument === "" ? `${name} ${key}` : `${name} ${key} ${argument.replaceAll('"', "")}`;
 }

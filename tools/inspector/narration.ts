@@ -1,7 +1,9 @@
 // Turns a run that was recorded for the visualizer into a text account of each client's calls, for the terminal.
 
 import { clientActor, EventKind, MESSAGE_KINDS, type RunRecord, type StoreChange } from "../../sim/internal.js";
-import { actorName, eventText, messageGist, operationGist } from "./page/format.js";
+import { eventText, operationGist } from "./page/event-text.js";
+import { actorName } from "./page/format.js";
+import { messageGist } from "./page/message-text.js";
 import { Run, type Message, type Operation } from "./page/run.js";
 import { States, type ServerState } from "./page/state.js";
 
@@ -73,11 +75,13 @@ class Narrator {
 
   /** A get and a read are the same query on the wire, so this names each query after the sender's call. */
   #nameGets(sender: number, gist: string): string {
-    const reads = [...this.#calls].filter(({ client, f }) => client === sender && (f === "get" || f === "read"));
+    const reads = [...this.#calls].filter(
+      ({ client, name }) => client === sender && (name === "get" || name === "read"),
+    );
     const named = gist.split("; ").map((query) => {
       const index = reads.findIndex(({ key }) => query === `read ${key}`);
       const [call] = index < 0 ? [] : reads.splice(index, 1);
-      return call === undefined ? query : `${call.f} ${call.key}`;
+      return call === undefined ? query : `${call.name} ${call.key}`;
     });
     return named.join("; ");
   }

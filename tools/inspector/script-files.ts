@@ -7,7 +7,14 @@ import { findNodeAtLocation, parseTree } from "jsonc-parser";
 import { integer, InvalidArgumentError, oneOf } from "../../runtime/index.js";
 import { ENGINE_NAMES, type Intervention, type Plan } from "../sweep/index.js";
 import { decodeText, parseLesson } from "./lesson-files.js";
-import { checkScenario, MOST_MS, MOST_SERVERS, planOfScenario, type Scenario, type ScriptEvent } from "./lesson.js";
+import {
+  checkScenario,
+  LATEST_EVENT_MS,
+  MOST_SERVERS,
+  planOfScenario,
+  type Scenario,
+  type ScriptEvent,
+} from "./lesson.js";
 import { isCall, mentionsLeader, nameLeaders, withAnyLeader } from "./script-leaders.js";
 
 export interface ScriptPlan {
@@ -126,7 +133,7 @@ function parseEvent(line: string, place: string, previousMs: number): ScriptEven
   const [, time, unit, what = line] = TIMED_EVENT.exec(line) ?? [];
   let atMs = previousMs + DEFAULT_GAP_MS;
   if (time !== undefined) atMs = unit === "s" ? Math.round(Number(time) * 1000) : Number(time);
-  return [integer(0, MOST_MS, "ms")(atMs, `${place}: the time`), what];
+  return [integer(0, LATEST_EVENT_MS, "ms")(atMs, `${place}: the time`), what];
 }
 
 /**

@@ -5,7 +5,8 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { recordPlan } from "../../../tools/inspector/index.js";
 import { chainOf } from "../../../tools/inspector/page/causal.js";
 import { Run } from "../../../tools/inspector/page/run.js";
-import { classOf, eventText, messageGist, messageParts } from "../../../tools/inspector/page/format.js";
+import { eventText } from "../../../tools/inspector/page/event-text.js";
+import { classOf, messageGist, messageParts } from "../../../tools/inspector/page/message-text.js";
 import { EventKind, MESSAGE_KINDS } from "../../../sim/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { storedSeed } from "../../harness/runner/depth.js";
@@ -112,7 +113,7 @@ describe("runs of Multi-Paxos", () => {
   test("a read is confirmed by a round of the leader's messages", () => {
     const reads = runs.flatMap((run) =>
       run.operations
-        .filter(({ f, outcome }) => f === "get" && outcome === "ok")
+        .filter(({ name, outcome }) => name === "get" && outcome === "ok")
         .map((read) => chainOf(run, read).links.filter(({ stage }) => stage === "confirm").length),
     );
     expect(reads.length).toBeGreaterThan(10);

@@ -14,7 +14,8 @@ import { StoreReplica } from "../../../sim/record/store-replica.js";
 import * as disk from "../../../storage/node-disk.js";
 import { inspectorHtml, InspectorMissingError, recordPlan } from "../../../tools/inspector/index.js";
 import { chainOf } from "../../../tools/inspector/page/causal.js";
-import { eventText, outcomeOf } from "../../../tools/inspector/page/format.js";
+import { eventText } from "../../../tools/inspector/page/event-text.js";
+import { outcomeOf } from "../../../tools/inspector/page/message-text.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { Buffer as PageBuffer } from "../../../tools/inspector/page/shims/buffer.js";
 import * as pageGuard from "../../../tools/inspector/page/shims/guard.js";
@@ -137,10 +138,10 @@ describe("of a recorded run", () => {
       for (const seed of seedsOf(6)) {
         const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
         for (const write of run.operations) {
-          if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;
+          if (write.outcome !== "ok" || !["put", "append"].includes(write.name)) continue;
           count++;
           const stages = new Set(chainOf(run, write).links.map(({ stage }) => stage));
-          expect([...stages], `seed ${seed}: ${write.f} ${write.key} ${write.argument}`).toEqual(
+          expect([...stages], `seed ${seed}: ${write.name} ${write.key} ${write.argument}`).toEqual(
             expect.arrayContaining(["call", "append", "replicate", "commit", "apply", "reply"]),
           );
         }

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 
 import { lastApplied } from "../../../tools/inspector/page/panels/applied.js";
-import { classOf, fieldOf, roleName } from "../../../tools/inspector/page/format.js";
+import { roleName } from "../../../tools/inspector/page/format.js";
+import { classOf, fieldOf } from "../../../tools/inspector/page/message-text.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { States } from "../../../tools/inspector/page/state.js";
 import { makeService, type RaftOptions } from "../../../tools/labs/index.js";

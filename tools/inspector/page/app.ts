@@ -11,7 +11,7 @@ import { byId, el, fill } from "./dom.js";
 import { Surface } from "./draw.js";
 import { EventList } from "./panels/event-list.js";
 import { showFailure } from "./panels/failure.js";
-import { hitTest, ticksAt, type Hit } from "./timeline/hit.js";
+import { hitTest, programEventsAt, type Hit } from "./timeline/hit.js";
 import { GUTTER, SwimLanes } from "./timeline/lanes.js";
 import { showApplied } from "./panels/applied.js";
 import { cellAt, drawMatrix, firstColumn, HEAD_HEIGHT, ROW_HEIGHT } from "./panels/matrix.js";
@@ -25,10 +25,15 @@ import { drawTimeline } from "./timeline/timeline.js";
 import { say } from "./toast.js";
 import { Viewport } from "./timeline/viewport.js";
 import { Visible } from "./timeline/visible.js";
-import { eventText, messageGist, nameOf, operationGist, seconds } from "./format.js";
+import { eventText, operationGist } from "./event-text.js";
+import { nameOf, seconds } from "./format.js";
+import { messageGist } from "./message-text.js";
 
 const MOST_TIP_LINES = 8;
 
+/**
+ * Decodes and indexes a record. `states` gives the servers' state at an event, and `visible` what lies in a time range.
+ */
 export function load(record: unknown): Loaded {
   const run = new Run(record);
   return { run, states: new States(run), visible: new Visible(run) };
@@ -44,7 +49,9 @@ export class App {
   readonly viewport = new Viewport();
   readonly timeline = new Surface(byId("timeline"));
   readonly overview = new Surface(byId("overview"));
-  readonly matrix = new Surface(byId("matrix"));
+  /** The servers' logs, with a row for each server and a column for each index. */
+  readonly logMatrix = new Surface(byId("matrix"));
+  /** The run on the screen, with its indexes. */
   loaded: Loaded;
   cursor = 0;
   selection: Selection | null = null;
@@ -110,7 +117,7 @@ export class App {
     const height = other === null ? this.timeline.height : Math.floor(this.timeline.height / 2);
     const caption = other === null ? "" : this.captions[0];
     const lanes = new SwimLanes(loaded, height, viewport, this.areServersFolded);
-    return { loaded, viewport, lanes, cursor, selection, hits: matches, divergence, caption, theme: this.#theme };
+    return { loaded, viewport, lanes, cursor, selection, matches, divergence, caption, theme: this.#theme };
   }
 
   /** Switches to another run, and keeps the cursor's time and the visible range. */
@@ -138,14 +145,17 @@ export class App {
   /** Moves the cursor by a number of listed events. */
   step(by: number): void {
     const { listed, cursor } = this;
-    // If the cursor is between two listed events, one step must reach the nearer one in its direction.
-    const from = by > 0 ? lastAtOrBefore(listed, cursor) : lowerBound(listed, cursor);
+    // The cursor may lie between two listed events. Counting from the one behind it makes the first step reach the
+    // other.
+    const earlier = lastAtOrBefore(listed, cursor);
+    const later = lowerBound(listed, cursor);
+    const from = by > 0 ? earlier : later;
     this.go(listed[Math.max(0, Math.min(from + by, listed.length - 1))] ?? 0);
   }
 
   /**
    * Moves the cursor to an event, and unfolds the servers if it is one of theirs. If no program has used the store
-   * (`showsStore` is false), they stay folded.
+   * (`showsStore` is false), the servers have no part in the test, and stay folded.
    */
   #reveal(event: number): void {
     if (this.areServersFolded && this.loaded.visible.showsStore && !this.listed.includes(event)) {
@@ -218,8 +228,8 @@ export class App {
   }
 
   /** Returns the events that are marked at a point of a program's lane, such as its start or a line of its output. */
-  ticksAt(x: number, y: number): number[] {
-    return ticksAt(x, y, this.scene());
+  programEventsAt(x: number, y: number): number[] {
+    return programEventsAt(x, y, this.scene());
   }
 
   /** Schedules a redraw for the next animation frame. Repeated calls cause only one. */
@@ -233,23 +243,24 @@ export class App {
   }
 
   #draw(): void {
-    const { timeline, overview, matrix, run } = this;
+    const { timeline, overview, logMatrix, run } = this;
     const states = run.length === 0 ? [new ServerState()] : this.loaded.states.at(this.cursor);
-    matrix.canvas.style.height = `${HEAD_HEIGHT + states.length * ROW_HEIGHT}px`;
+    logMatrix.canvas.style.height = `${HEAD_HEIGHT + states.length * ROW_HEIGHT}px`;
     if (run.hasPrograms) timeline.canvas.style.minHeight = `${this.scene().lanes.leastHeight}px`;
     // Read all sizes before changing the DOM, because each read after a change forces a new layout.
-    for (const surface of [timeline, overview, matrix]) surface.prepare();
+    for (const surface of [timeline, overview, logMatrix]) surface.prepare();
 
     const scene = this.scene();
     this.#drawPanel();
     this.#drawTimelines(scene);
     drawOverview(overview, scene);
     showFigures(byId("figures"), run, states, this.#theme);
+    // A record "from outside" has only what the servers have sent and applied, as for a student's Raft. It lacks their
+    // logs and stores.
     if (run.record.isFromOutside) {
-      // The servers' logs and stores were not recorded, so only what they have applied can be shown.
       showApplied(byId("applied"), run, this.cursor, this.#theme);
     } else {
-      drawMatrix(matrix, scene, this.#firstColumn());
+      drawMatrix(logMatrix, scene, this.#firstColumn());
       showStores(byId("stores"), run, states, this.areServersFolded);
     }
   }
@@ -258,19 +269,17 @@ export class App {
     const { other, timeline, run } = this;
     drawTimeline(timeline, scene);
     if (other === null || run.length === 0) return;
+
+    // The other run goes into the lower half, with its cursor at the same time. Selection and search do not apply to
+    // it.
     const { height } = scene.lanes;
+    const [, caption] = this.captions;
     const cursor = other.run.eventAt(run.timeAt(this.cursor));
-    const nothing = { selection: null, hits: [] };
-    timeline.context.translate(0, height);
     const lanes = new SwimLanes(other, height, this.viewport, false);
-    drawTimeline(timeline, {
-      ...scene,
-      ...nothing,
-      loaded: other,
-      lanes,
-      cursor,
-      caption: this.captions.at(1) as string,
-    });
+    const otherScene = { ...scene, loaded: other, lanes, cursor, caption, selection: null, matches: [] };
+
+    timeline.context.translate(0, height);
+    drawTimeline(timeline, otherScene);
     timeline.box(this.#theme.diverge, 0, 0, timeline.width, 1.5);
     timeline.context.translate(0, -height);
   }
@@ -290,7 +299,7 @@ export class App {
   }
 
   #firstColumn(): number {
-    return firstColumn(this.loaded.states.at(this.cursor), this.matrix.width, this.matrixBack);
+    return firstColumn(this.loaded.states.at(this.cursor), this.logMatrix.width, this.matrixBack);
   }
 
   scrollMatrix(columns: number): void {
@@ -315,8 +324,8 @@ export class App {
 
   /** Returns the tooltip for a point of the timeline. */
   timelineTooltipAt(x: number, y: number): string | null {
-    const ticks = this.ticksAt(x, y).slice(-MOST_TIP_LINES);
-    if (ticks.length > 0) return ticks.map((event) => eventText(this.run, event)).join("\n");
+    const events = this.programEventsAt(x, y).slice(-MOST_TIP_LINES);
+    if (events.length > 0) return events.map((event) => eventText(this.run, event)).join("\n");
 
     const hit = this.hitAt(x, y);
     if (hit?.type === "operation") {
@@ -352,10 +361,11 @@ export function showHeader(loaded: Loaded, app: App): void {
   document.title = `${record.title} · kvraft run inspector`;
   byId("title").textContent = record.title;
   const { showsStore, programEvents } = loaded.visible;
+  const eventCount = showsStore ? loaded.run.length : programEvents.length;
   const facts = [
     showsStore ? `${record.servers} servers · ${record.clients} clients` : `${record.clients} machines`,
     `${seconds(loaded.run.endMs, 2)} s`,
-    `${(showsStore ? loaded.run : programEvents).length.toLocaleString("en")} events`,
+    `${eventCount.toLocaleString("en")} events`,
   ];
   byId("facts").textContent = facts.join(" · ");
 

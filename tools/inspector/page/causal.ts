@@ -3,7 +3,9 @@
 
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
-import { actorName, entriesOf, fieldOf, isLeaderRequest, nameOf, VERBS } from "./format.js";
+import { VERBS } from "./event-text.js";
+import { actorName, nameOf } from "./format.js";
+import { entriesOf, fieldOf, isLeaderRequest } from "./message-text.js";
 
 export interface ChainLink {
   readonly event: number;
@@ -129,7 +131,7 @@ class Tracer {
   }
 
   #isRead(): boolean {
-    return this.#operation.f === "get" || this.#operation.f === "read";
+    return this.#operation.name === "get" || this.#operation.name === "read";
   }
 
   #ended(event: number, message: Message): void {
@@ -178,8 +180,8 @@ class Tracer {
 
   /** Whether a request's text includes this operation. One request can carry a batch of them. */
   #carries(text: string): boolean {
-    const { f, key, argument } = this.#operation;
-    const verb = { get: "read", read: "read", cas: "put", putif: "put" }[f] ?? f;
+    const { name, key, argument } = this.#operation;
+    const verb = { get: "read", read: "read", cas: "put", putif: "put" }[name] ?? name;
     const value = argument.startsWith('"') ? argument.slice(0, argument.lastIndexOf('"') + 1) : "";
     const call = `${verb} ${key}${value === "" ? "" : ` ${value}`}`;
     // The simulator's workload may pad the value "7;" to "7~7~7;", and its history shows the value without that

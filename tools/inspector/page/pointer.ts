@@ -55,7 +55,7 @@ export function listenToTimeline(app: App): void {
     if (!isClick) return;
     const hit = app.hitAt(event.offsetX, event.offsetY);
     app.pick(hit);
-    const tick = app.ticksAt(event.offsetX, event.offsetY).at(-1);
+    const tick = app.programEventsAt(event.offsetX, event.offsetY).at(-1);
     if (tick !== undefined) {
       app.go(tick);
     } else if (hit !== null) {
@@ -119,7 +119,7 @@ export function listenToOverview(app: App): void {
 }
 
 export function listenToMatrix(app: App): void {
-  const { canvas } = app.matrix;
+  const { canvas } = app.logMatrix;
   canvas.addEventListener("pointermove", (event) => showTip(app.matrixTooltipAt(event.offsetX, event.offsetY), event));
   canvas.addEventListener("pointerleave", (event) => showTip(null, event));
   onWheel(canvas, (event) => app.scrollMatrix(-Math.sign(event.deltaX || event.deltaY) * 2));

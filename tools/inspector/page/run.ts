@@ -1,6 +1,13 @@
-// The visualizer's model of a recorded run, which both of its views read. A `RunRecord` stores events in columns, and
-// the meaning of the columns `a`, `b` and `data` depends on the event's `EventKind` (see `EventColumns`). If an event
-// continues a message or an operation, its `a` is the event that began it. Strings are stored as ids for `text`.
+// The visualizer's model of a recorded run, which both of its views read. A `RunRecord` stores its events in columns.
+// Each event has a kind, two numbers `a` and `b`, and further `data`, in which strings are ids for `text`. For example:
+//
+//   kind      a                  b          data
+//   send      sender             receiver   kind of message, the send that it replies to, content
+//   deliver   its send event
+//   invoke    client             process    name, key, argument
+//   return    its invoke event   outcome    answer
+//
+// `EventColumns` has the whole table.
 
 import { bisect, lowerBound } from "../../../runtime/index.js";
 import { checkRecord, EventKind, RoleCode, type RunRecord, type StepData } from "../../../sim/internal.js";
@@ -24,10 +31,13 @@ export interface Message {
    * ended.
    */
   readonly ends: number[];
+  /** For a request that has a reply, the index of that reply in `Run.messages`. */
   reply: number | null;
   /** How many duplicates the network has made. */
   copies: number;
-  /** Whether the network dropped the message, and no copy of it had another outcome before. */
+  /**
+   * Whether the network dropped the message. A drop of a duplicated message counts only if it is the first of `ends`.
+   */
   isLost: boolean;
 }
 
@@ -40,12 +50,12 @@ export interface Operation {
   /** The caller's id in the history that is checked for linearizability. */
   readonly process: number;
   /** The operation's name, such as "get". */
-  readonly f: string;
+  readonly name: string;
   readonly key: string;
   readonly argument: string;
   /**
    * Besides calls and watches of the store, a run records the HTTP requests that a test's programs have "sent" or
-   * "served". For those, `f` is the text of the request.
+   * "served". For those, `name` is the text of the request.
    */
   readonly type: "call" | "watch" | "sent" | "served";
   /** The events at which a watch has delivered an item. */
@@ -77,6 +87,7 @@ export class Run {
   readonly kind: Uint8Array;
   /** The time of each event, in milliseconds. */
   readonly time: Float64Array;
+  /** The simulator's own number of each event, which differs from its index here. Interventions refer to it. */
   readonly seq: Float64Array;
   readonly a: Int32Array;
   readonly b: Int32Array;
@@ -105,11 +116,13 @@ export class Run {
     this.#operationOf = new Int32Array(length).fill(-1);
 
     // The record stores each time (in microseconds) and sequence number as the difference from the previous event's.
-    for (let i = 0, us = 0, number = 0; i < length; i++) {
-      us += time[i] as number;
-      number += seq[i] as number;
-      this.time[i] = us / 1000;
-      this.seq[i] = number;
+    let microseconds = 0;
+    let sequenceNumber = 0;
+    for (let i = 0; i < length; i++) {
+      microseconds += time[i] as number;
+      sequenceNumber += seq[i] as number;
+      this.time[i] = microseconds / 1000;
+      this.seq[i] = sequenceNumber;
     }
     this.#linkEvents();
   }
@@ -147,7 +160,7 @@ export class Run {
 
   /** Returns the command of an `apply` event, or the description of a `faultBegin` event. */
   subjectOf(event: number): string {
-    const [, text] = this.data[event] as number[];
+    const [_termOrKind, text] = this.data[event] as number[];
     return this.text(text as number);
   }
 
@@ -272,16 +285,19 @@ export class Run {
     this.#messageOf[event] = number;
     if (this.kind[event] === EventKind.duplicate) {
       message.copies++;
-    } else {
-      message.ends.push(event);
+      return;
     }
-    if (this.kind[event] === EventKind.drop) message.isLost = message.ends.length === 1;
+    const isFirstEnd = message.ends.length === 0;
+    if (this.kind[event] === EventKind.drop) message.isLost = isFirstEnd;
+    message.ends.push(event);
   }
 
   #addOperation(event: number): void {
-    const [f = "", key = "", argument = "", side] = (this.data[event] as number[]).map((id) => this.text(id));
-    const isHttp = side === "sent" || side === "served";
-    const isWatch = this.hasPrograms && (f === "watch" || f === "follow");
+    // Only an HTTP request has the fourth text.
+    const [name = "", key = "", argument = "", httpType] = (this.data[event] as number[]).map((id) => this.text(id));
+    const isHttp = httpType === "sent" || httpType === "served";
+    // The client's `follow` is a watch that begins with the present keys.
+    const isWatch = this.hasPrograms && (name === "watch" || name === "follow");
     const storeType = isWatch ? "watch" : "call";
     const number = this.operations.length;
     this.#operationOf[event] = number;
@@ -292,10 +308,10 @@ export class Run {
       invoked: event,
       client,
       process,
-      f,
+      name,
       key,
       argument,
-      type: isHttp ? side : storeType,
+      type: isHttp ? httpType : storeType,
       deliveries: [],
       returned: null,
       outcome: "open",

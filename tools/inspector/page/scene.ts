@@ -31,7 +31,7 @@ export interface Scene {
   readonly cursor: number;
   readonly selection: Selection | null;
   /** The events that match the search. */
-  readonly hits: readonly number[];
+  readonly matches: readonly number[];
   /** The run's caption when it is shown beside another run. Otherwise it is empty. */
   readonly caption: string;
   /** The first event in which the fork differs from the original. */

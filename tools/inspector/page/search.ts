@@ -3,7 +3,7 @@
 import type { App } from "./app.js";
 import { byId } from "./dom.js";
 import type { Run } from "./run.js";
-import { eventText } from "./format.js";
+import { eventText } from "./event-text.js";
 
 /** Finds events by their text: keys, clients, servers, methods. All words of the query must occur. */
 export class Search {

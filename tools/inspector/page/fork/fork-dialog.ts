@@ -5,7 +5,8 @@ import { RoleCode } from "../../../../sim/internal.js";
 import type { App } from "../app.js";
 import { button, byId, el, fill, heading, paragraph } from "../dom.js";
 import { changeMessage, crash, partition, planOf, type Change } from "./fork.js";
-import { actorName, messageGist, seconds } from "../format.js";
+import { actorName, seconds } from "../format.js";
+import { messageGist } from "../message-text.js";
 import { say } from "../toast.js";
 
 const NO_PLAN =

@@ -8,7 +8,8 @@ import { testOfPlan, type Action, type Intervention, type Link, type Outcome } f
 import { load } from "../app.js";
 import type { Message, Run } from "../run.js";
 import type { Loaded } from "../scene.js";
-import { actorName, messageName, seconds } from "../format.js";
+import { actorName, seconds } from "../format.js";
+import { messageName } from "../message-text.js";
 
 /** One change to a run, with its description. */
 export interface Change {

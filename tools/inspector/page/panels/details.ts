@@ -5,7 +5,9 @@ import { withDiagram } from "./failure.js";
 import type { Hit } from "../timeline/hit.js";
 import type { Message, Operation, Run } from "../run.js";
 import type { Selection } from "../scene.js";
-import { eventText, nameOf, outcomeOf, messageName, messageParts, operationGist, seconds } from "../format.js";
+import { eventText, operationGist } from "../event-text.js";
+import { nameOf, seconds } from "../format.js";
+import { outcomeOf, messageName, messageParts } from "../message-text.js";
 
 interface Actions {
   readonly go: (event: number) => void;

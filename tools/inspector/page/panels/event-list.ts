@@ -4,7 +4,8 @@ import { lowerBound } from "../../../../runtime/index.js";
 import { EventKind, RoleCode } from "../../../../sim/internal.js";
 import { el } from "../dom.js";
 import type { Run } from "../run.js";
-import { eventText, seconds } from "../format.js";
+import { eventText } from "../event-text.js";
+import { seconds } from "../format.js";
 
 const OPERATION_TONES = { call: "client", watch: "watch", sent: "state", served: "state" } as const;
 

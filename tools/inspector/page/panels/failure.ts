@@ -3,7 +3,8 @@
 
 import { EventKind, PROGRAM_EVENTS } from "../../../../sim/internal.js";
 import { byId, el, fill, paragraph } from "../dom.js";
-import { eventText, seconds } from "../format.js";
+import { eventText } from "../event-text.js";
+import { seconds } from "../format.js";
 import type { Run } from "../run.js";
 
 /** This many of the latest faults are shown at once, and the earlier ones on request. */

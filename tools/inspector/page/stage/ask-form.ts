@@ -9,7 +9,7 @@ type Ask = Extract<Action, { type: "operation" }>;
  * Handles the form with which the user sends requests to the cluster. `clients` returns the number of simulated
  * clients, of which the last is the user's.
  */
-export function listenToAsks(ask: (ask: Ask) => void, clients: () => number): void {
+export function listenToOperationForm(ask: (ask: Ask) => void, clients: () => number): void {
   const form = byId("stage-ask") as HTMLFormElement;
   const field = (name: string): Element => form.elements.namedItem(name) as Element;
   const kind = field("kind") as HTMLSelectElement;

@@ -2,7 +2,8 @@
 
 import { bisect } from "../../../../runtime/index.js";
 import type { Message } from "../run.js";
-import { actorName, classOf, messageGist } from "../format.js";
+import { actorName } from "../format.js";
+import { classOf, messageGist } from "../message-text.js";
 import { messageLabel, SHAPES } from "./labels.js";
 import type { Places } from "./places.js";
 import { pressable, set, svg } from "./svg.js";

@@ -9,7 +9,7 @@ import { set, write } from "./svg.js";
 
 /** The texts of a server's figure: one inside the circle, and two lines above it. */
 interface GroupFigure {
-  readonly group: SVGGElement;
+  readonly root: SVGGElement;
   readonly term: SVGTextElement;
   readonly role: SVGTextElement;
   readonly detail: SVGTextElement;
@@ -26,7 +26,7 @@ export function showGroup(figure: GroupFigure, server: number, { isUp, shard, st
   const keys = [...(isMap ? [] : store)].map(([key, { value }]) => `${run.text(key)}=${value}`);
   const detail = !isUp || shard === null ? "" : [`epoch ${shard.epoch}`, ...keys].join(", ");
   const what = isMap ? "map" : "group";
-  set(figure.group, {
+  set(figure.root, {
     class: `server group ${kind}`,
     "aria-label": [`S${server}`, what, heading, detail].filter(Boolean).join(", "),
   });

@@ -2,7 +2,7 @@
 
 import { MESSAGE_KINDS } from "../../../../sim/internal.js";
 import type { Message, Run } from "../run.js";
-import { classOf, entriesOf, fieldOf, type MessageClass } from "../format.js";
+import { classOf, entriesOf, fieldOf, type MessageClass } from "../message-text.js";
 
 /** The labels of the service's internal log entries, by the start of their text. */
 const OWN_ENTRIES: readonly (readonly [begin: string, label: string])[] = [

@@ -1,7 +1,7 @@
 // The legend of the visualizer's animated view.
 
 import { el, fill } from "../dom.js";
-import { MESSAGE_CLASSES } from "../format.js";
+import { MESSAGE_CLASSES } from "../message-text.js";
 import { CLASS_NAMES, SHAPES } from "./labels.js";
 import { svg } from "./svg.js";
 

@@ -3,7 +3,8 @@
 import type { Action, Link } from "../../../sweep/index.js";
 import { byId, el, fill } from "../dom.js";
 import type { Message } from "../run.js";
-import { actorName, messageGist } from "../format.js";
+import { actorName } from "../format.js";
+import { messageGist } from "../message-text.js";
 import { standingOf } from "../state.js";
 import type { Target } from "./picture.js";
 import type { Moment } from "./recording.js";
@@ -95,11 +96,11 @@ function linksAt(server: number, servers: number): Link[] {
 }
 
 function serverChoices(server: number, { event, ms, recording }: Moment): Choice[] {
-  // `watch` knows which links are cut and which servers are slow at any time.
-  const { plan, watch } = recording;
+  // `conditions` knows which links are cut and which servers are slow at any time.
+  const { plan, conditions } = recording;
   const links = linksAt(server, plan.servers);
   const isUp = recording.loaded.states.at(event)[server]?.isUp === true;
-  const isIsolated = links.every(([from, to]) => !watch.reaches(from, to, ms));
+  const isIsolated = links.every(([from, to]) => !conditions.reaches(from, to, ms));
   const membership: Choice =
     standingOf(recording.loaded.states.at(event), server) === "outside"
       ? { text: "Add to the cluster", actions: [{ type: "addServer", server }] }
@@ -114,19 +115,19 @@ function serverChoices(server: number, { event, ms, recording }: Moment): Choice
       : { text: "Start again", actions: [{ type: "restart", server }] },
     // Shard groups send no messages to each other, so cutting one off would have no effect.
     ...(plan.sharding === undefined ? [isolation] : []),
-    watch.isSlow(server, ms)
+    conditions.isSlow(server, ms)
       ? { text: "Usual speed", actions: slow(0) }
       : { text: "Slow down", actions: slow(SLOW_MS) },
     ...(plan.members === undefined ? [] : [membership]),
   ];
 }
 
-function linkChoices([a, b]: readonly [number, number], { ms, recording: { watch } }: Moment): Choice[] {
+function linkChoices([a, b]: readonly [number, number], { ms, recording: { conditions } }: Moment): Choice[] {
   const ways: readonly Link[] = [
     [a, b],
     [b, a],
   ];
-  const works = ways.map(([from, to]) => watch.reaches(from, to, ms));
+  const works = ways.map(([from, to]) => conditions.reaches(from, to, ms));
   const cut = (links: readonly Link[]): readonly Action[] => [{ type: "cut", links }];
   return [
     ...(works.every(Boolean) ? [{ text: "Cut both ways", actions: cut(ways) }] : []),

@@ -8,7 +8,7 @@ import type { ServerState } from "../state.js";
 import { termPaint } from "../theme.js";
 import { entryLabel } from "./labels.js";
 import type { Moment } from "./recording.js";
-import { termSign, termText } from "./terms.js";
+import { shortTermText, termText } from "./terms.js";
 
 const NAME_WIDTH = 46;
 const CELL_WIDTH = 54;
@@ -99,7 +99,7 @@ function rowOf(run: Run, server: ServerState, id: number, indices: readonly numb
     };
     const hidden = el("span", { class: "hidden" }, `, ${state}`);
     const name = el(isOwn ? "span" : "b", { class: "label" }, label);
-    return el("td", {}, el("i", attributes, name, el("span", {}, termSign(plan, term)), hidden));
+    return el("td", {}, el("i", attributes, name, el("span", {}, shortTermText(plan, term)), hidden));
   });
   return el("tr", { class: server.isUp ? "" : "down" }, el("th", { scope: "row" }, `S${id}`), ...cells);
 }

@@ -1,5 +1,7 @@
 // The SVG drawing of the cluster in the visualizer's animated view. The figures of servers, links and clients
-// are built once for each layout, and then updated for every frame.
+// are built once for each layout, and then updated for every frame. A figure's `root` is its outermost SVG element.
+//
+// In a lesson about shards, each server stands for a whole replica group, a "shard group", which group.ts labels.
 
 import { RoleCode } from "../../../../sim/internal.js";
 import { byId } from "../dom.js";
@@ -13,7 +15,7 @@ import { clientBox, Places } from "./places.js";
 import { clientName, isRead, unquote } from "./story.js";
 import { pressable, set, svg, write } from "./svg.js";
 import type { Moment, Recording } from "./recording.js";
-import { termSign, termText } from "./terms.js";
+import { shortTermText, termText } from "./terms.js";
 
 /** An item of the picture that the user can click. */
 export type Target =
@@ -33,9 +35,13 @@ const ANSWER_MS = 500;
 const MIN_ANSWER_MS = 60;
 /** Playback speeds below this one count as slow motion. */
 const SLOW_MOTION = 0.25;
+const MIN_FONT_PX = 12;
+const MAX_SHARD_FONT_PX = 17;
+/** The width of a line above a shard group, in multiples of its font size. */
+const SHARD_LINE_EMS = 9.5;
 
 interface ServerFigure {
-  readonly group: SVGGElement;
+  readonly root: SVGGElement;
   readonly timer: SVGCircleElement;
   readonly body: SVGCircleElement;
   readonly crown: SVGPathElement;
@@ -48,14 +54,14 @@ interface ServerFigure {
 
 interface LinkFigure {
   readonly link: readonly [number, number];
-  readonly group: SVGGElement;
+  readonly root: SVGGElement;
 }
 
 interface ClientFigure {
   readonly client: number;
   /** The line that shows the client's call or its result. */
-  readonly asks: SVGTextElement;
-  readonly group: SVGGElement;
+  readonly callLine: SVGTextElement;
+  readonly root: SVGGElement;
 }
 
 /** Draws the servers, their links, the clients and the messages in flight. */
@@ -82,7 +88,8 @@ export class Picture {
     const { recording, event, ms } = moment;
     const { clientWidth: width, clientHeight: height } = this.#svg;
     const { clients, servers, sharding } = recording.plan;
-    const shown = [...clients.keys()].slice(0, isLesson ? -1 : undefined);
+    const allClients = [...clients.keys()];
+    const shown = isLesson ? allClients.slice(0, -1) : allClients;
     const shape = `${width} ${height} ${servers} ${clients.length} ${shown.join()} ${sharding?.mover}`;
     if (shape !== this.#madeFor) {
       this.#madeFor = shape;
@@ -99,9 +106,9 @@ export class Picture {
         showGroup(figure, i, states[i] as ServerState, recording.loaded.run);
       }
     }
-    for (const { group, link } of this.#links) {
-      this.#updateLink(group, link, recording, ms);
-      group.style.display = link.some((server) => standings[server] === "outside") ? "none" : "";
+    for (const { root, link } of this.#links) {
+      this.#updateLink(root, link, recording, ms);
+      root.style.display = link.some((server) => standings[server] === "outside") ? "none" : "";
     }
     for (const figure of this.#clients) this.#updateClient(figure, moment);
     this.#dots.show(moment, this.#places);
@@ -122,16 +129,16 @@ export class Picture {
     );
     this.#svg.replaceChildren(
       ...routes,
-      ...this.#links.map(({ group }) => group),
-      ...this.#clients.map(({ group }) => group),
-      ...this.#servers.map(({ group }) => group),
+      ...this.#links.map(({ root }) => root),
+      ...this.#clients.map(({ root }) => root),
+      ...this.#servers.map(({ root }) => root),
       this.#dots.group,
     );
   }
 
   // ---- servers ------------------------------------------------------------------------------------------------------
 
-  #makeServer(server: number, isGroup: boolean): ServerFigure {
+  #makeServer(server: number, isShardGroup: boolean): ServerFigure {
     const { radius, servers } = this.#places;
     const { x, y } = servers[server]!;
     const timer = svg("circle", { class: "timer", r: radius + 9, pathLength: 100, transform: "rotate(-90)" });
@@ -142,13 +149,21 @@ export class Picture {
       transform: `translate(0 ${-radius - 2}) scale(${radius / 48})`,
     });
     const name = svg("text", { class: "name", y: -radius * 0.17, style: fontSize(radius * 0.7) }, `S${server}`);
-    const term = svg("text", { class: "term", y: radius * 0.45, style: fontSize(Math.max(12, radius * 0.36)) });
-    const role = svg("text", { class: "role", y: isGroup ? -radius - 34 : radius + 30 });
+    const term = svg("text", {
+      class: "term",
+      y: radius * 0.45,
+      style: fontSize(Math.max(MIN_FONT_PX, radius * 0.36)),
+    });
+    const role = svg("text", { class: "role", y: isShardGroup ? -radius - 34 : radius + 30 });
     const detail = svg("text", { class: "detail", y: -radius - 15 });
-    // The two lines above a shard group must fit into its column.
-    const size = Math.max(12, Math.min(17, this.#places.width / servers.length / 9.5));
-    if (isGroup) for (const line of [role, detail]) set(line, { style: fontSize(size) });
-    const group = svg(
+    if (isShardGroup) {
+      // The two lines above a shard group must fit into its column.
+      const columnWidth = this.#places.width / servers.length;
+      const size = Math.max(MIN_FONT_PX, Math.min(MAX_SHARD_FONT_PX, columnWidth / SHARD_LINE_EMS));
+      for (const line of [role, detail]) set(line, { style: fontSize(size) });
+    }
+
+    const root = svg(
       "g",
       { class: "server", transform: `translate(${x} ${y})` },
       timer,
@@ -159,8 +174,8 @@ export class Picture {
       role,
       detail,
     );
-    pressable(group, () => this.#press({ type: "server", server }, group));
-    return { group, timer, body, crown, name, term, role, detail };
+    pressable(root, () => this.#press({ type: "server", server }, root));
+    return { root, timer, body, crown, name, term, role, detail };
   }
 
   #updateServer(
@@ -171,23 +186,23 @@ export class Picture {
     { ms, recording }: Moment,
   ): void {
     const { isPaused, isUp, role, term } = state;
-    // `watch` has observed what the record lacks: slowness, election timers and the state of links.
-    const isSlow = recording.watch.isSlow(server, ms);
+    const isSlow = recording.conditions.isSlow(server, ms);
     const kind = activityOf(state);
     const voters = state.voters?.length ?? recording.plan.servers;
     const isCampaigning = role === RoleCode.precandidate || role === RoleCode.candidate;
     const votes = isCampaigning && isUp ? `: ${state.votes.length} of ${voters} votes` : "";
     const label = `${kind === "follower" ? FOLLOWER_LABELS[standing] : kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
-    set(figure.group, {
+    const fullTerm = termText(recording.plan, term);
+    set(figure.root, {
       class: `server ${kind} ${standing}`,
       style: `--paint: ${isUp ? termPaint(term) : "var(--dim)"}`,
-      "aria-label": `S${server}, ${label}, ${termText(recording.plan, term)}`,
+      "aria-label": `S${server}, ${label}, ${fullTerm}`,
     });
 
     const { isNarrow, radius } = this.#places;
-    const text = termText(recording.plan, term);
-    // A ballot's full label would need too small a font, so it is abbreviated.
-    const termLabel = isNarrow || text.length > "term 99".length ? termSign(recording.plan, term) : text;
+    // A long label, such as "ballot 3.1", would need too small a font, so it is abbreviated to "b3.1".
+    const fits = !isNarrow && fullTerm.length <= "term 99".length;
+    const termLabel = fits ? fullTerm : shortTermText(recording.plan, term);
     write(figure.term, termLabel);
     // Shrink the label until it fits into the circle.
     set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / termLabel.length)) });
@@ -195,7 +210,7 @@ export class Picture {
 
     // The ring around the server shows how much of its election timeout is left.
     const mayCampaign = isUp && !isPaused && role !== RoleCode.leader && standing === "voter";
-    const timeout = mayCampaign ? recording.watch.timeoutAt(server, ms) : undefined;
+    const timeout = mayCampaign ? recording.conditions.timeoutAt(server, ms) : undefined;
     const longest = recording.plan.raft.electionTimeoutMaxMs ?? 1000;
     const left = timeout === undefined ? 0 : Math.max(0, Math.min(1, (timeout.toMs - ms) / longest));
     set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });
@@ -212,7 +227,7 @@ export class Picture {
     const middle = `translate(${(a.x + b.x) / 2} ${(a.y + b.y) / 2})`;
     const { scale } = this.#places;
     const along = (Math.atan2(b.y - a.y, b.x - a.x) * 180) / Math.PI;
-    const group = svg(
+    const root = svg(
       "g",
       {},
       svg("line", { class: "hit", ...line }),
@@ -220,7 +235,7 @@ export class Picture {
       svg("path", { class: "gap", d: "M-5 -13V13M5 -13V13", transform: `${middle} rotate(${along}) scale(${scale})` }),
       // On a link that is cut one way, an arrow points to the server that receives nothing.
       svg("path", {
-        class: "arrow there",
+        class: "arrow forward",
         d: "M18 -9L32 0L18 9",
         transform: `${middle} rotate(${along}) scale(${scale})`,
       }),
@@ -230,13 +245,13 @@ export class Picture {
         transform: `${middle} rotate(${along + 180}) scale(${scale})`,
       }),
     );
-    pressable(group, () => this.#press({ type: "link", link }, group));
-    return { link, group };
+    pressable(root, () => this.#press({ type: "link", link }, root));
+    return { link, root };
   }
 
-  #updateLink(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Recording, ms: number): void {
-    const { cut, words } = describeLink(a, b, watch.reaches(a, b, ms), watch.reaches(b, a, ms));
-    set(group, { class: `link ${cut}`, "aria-label": `Link between S${a} and S${b}${words}` });
+  #updateLink(root: SVGGElement, [a, b]: readonly [number, number], { conditions }: Recording, ms: number): void {
+    const { cut, words } = describeLink(a, b, conditions.reaches(a, b, ms), conditions.reaches(b, a, ms));
+    set(root, { class: `link ${cut}`, "aria-label": `Link between S${a} and S${b}${words}` });
   }
 
   // ---- clients ------------------------------------------------------------------------------------------------------
@@ -244,19 +259,19 @@ export class Picture {
   #makeClient(client: number, name: string): ClientFigure {
     const { width, height } = clientBox;
     const { x, y } = this.#places.clients.get(client)!;
-    const asks = svg("text", { class: "asks", y: 15 });
+    const callLine = svg("text", { class: "call", y: 15 });
     const box = svg("rect", { x: -width / 2, y: -height / 2, width, height, rx: 12 });
-    const group = svg(
+    const root = svg(
       "g",
       { transform: `translate(${x} ${y})` },
       box,
       svg("text", { class: "who", y: -9 }, name),
-      asks,
+      callLine,
     );
-    return { client, group, asks };
+    return { client, root, callLine };
   }
 
-  #updateClient({ asks, client, group }: ClientFigure, { ms, speed, recording }: Moment): void {
+  #updateClient({ callLine, client, root }: ClientFigure, { ms, speed, recording }: Moment): void {
     const { run } = recording.loaded;
     // In a record, client c has the number -1 - c.
     const operation = run.operations.findLast((each) => each.client === -1 - client && run.timeAt(each.invoked) <= ms);
@@ -264,15 +279,15 @@ export class Picture {
     const returnedMs = returned === null ? Infinity : run.timeAt(returned);
 
     if (operation === undefined || ms - returnedMs >= answerVisibleMs(speed)) {
-      set(group, { class: "client " });
-      write(asks, "");
+      set(root, { class: "client " });
+      write(callLine, "");
     } else if (returnedMs > ms) {
-      set(group, { class: "client waits" });
-      write(asks, shorten(`${callText(operation)} ?`));
+      set(root, { class: "client waits" });
+      write(callLine, shorten(`${callText(operation)} ?`));
     } else {
       // The client has a result. Unless that is "ok", it cannot be sure whether the call took effect.
-      set(group, { class: operation.outcome === "ok" ? "client has" : "client has unsure" });
-      write(asks, shorten(resultText(operation)));
+      set(root, { class: operation.outcome === "ok" ? "client answered" : "client answered unsure" });
+      write(callLine, shorten(resultText(operation)));
     }
   }
 }
@@ -291,24 +306,27 @@ function activityOf({ isUp, isPaused, role }: ServerState): string {
   return isPaused ? "asleep" : roleName(role);
 }
 
-/** Returns a link's CSS classes and the end of its label. The classes name the cut direction: "there" is a to b. */
+/** Returns a link's CSS classes and the end of its label. The classes name the cut direction: "forward" is a to b. */
 function describeLink(a: number, b: number, aReachesB: boolean, bReachesA: boolean): { cut: string; words: string } {
   if (aReachesB && bReachesA) return { cut: "", words: "" };
   if (aReachesB) return { cut: "cut back", words: `, S${b} cannot reach S${a}` };
-  if (bReachesA) return { cut: "cut there", words: `, S${a} cannot reach S${b}` };
+  if (bReachesA) return { cut: "cut forward", words: `, S${a} cannot reach S${b}` };
   return { cut: "cut both", words: ", cut" };
 }
 
-/** Returns the simulated time for which a reply stays visible. It shrinks in slow motion, where it would last long. */
+/**
+ * Returns the simulated time for which a reply stays visible. In slow motion that time is shortened, or the reply would
+ * stay on the screen for too long.
+ */
 function answerVisibleMs(speed: number): number {
   return Math.max(ANSWER_MS * Math.min(1, speed / SLOW_MOTION), MIN_ANSWER_MS);
 }
 
 function callText(operation: Operation): string {
-  const { argument, f, key } = operation;
+  const { argument, name, key } = operation;
   if (isRead(operation)) return key;
-  if (f === "delete") return `delete ${key}`;
-  return `${key}${f === "append" ? "+" : "="}${unquote(argument)}`;
+  if (name === "delete") return `delete ${key}`;
+  return `${key}${name === "append" ? "+" : "="}${unquote(argument)}`;
 }
 
 function resultText(operation: Operation): string {

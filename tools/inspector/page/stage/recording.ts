@@ -8,7 +8,7 @@ import type { StagePlan } from "../../sharded-plan.js";
 import { load } from "../app.js";
 import type { Loaded } from "../scene.js";
 import { storyOf, type StoryEvent } from "./story.js";
-import { Watch } from "./watch.js";
+import { Conditions } from "./conditions.js";
 
 /** The simulation yields to the page for rendering at this interval of virtual time. */
 const YIELD_INTERVAL_MS = 1500;
@@ -35,7 +35,7 @@ export interface Moment {
 export class Recording {
   readonly plan: StagePlan;
   readonly loaded: Loaded;
-  readonly watch: Watch;
+  readonly conditions: Conditions;
   readonly outcome: Outcome;
   /** The narrated events, in order of time. */
   readonly story: readonly StoryEvent[];
@@ -47,13 +47,13 @@ export class Recording {
   private constructor(
     plan: StagePlan,
     loaded: Loaded,
-    watch: Watch,
+    conditions: Conditions,
     outcome: Outcome,
     history: readonly HistoryEvent[],
   ) {
     this.plan = plan;
     this.loaded = loaded;
-    this.watch = watch;
+    this.conditions = conditions;
     this.outcome = outcome;
     this.#history = history;
     const { run } = loaded;
@@ -66,15 +66,15 @@ export class Recording {
 
   /** Runs the plan in the page. */
   static async record(plan: StagePlan, title: string): Promise<Recording> {
-    const watch = new Watch(plan.servers);
+    const conditions = new Conditions(plan.servers);
     let history: readonly HistoryEvent[] = [];
     const { record, outcome } = await recordPlan(plan, {
       title,
-      observers: [watch],
+      observers: [conditions],
       onHistory: (events) => (history = events),
       pace: { everyMs: YIELD_INTERVAL_MS, pause: () => new Promise((resolve) => setTimeout(resolve, 0)) },
     });
-    return new Recording(plan, load(record), watch, outcome, history);
+    return new Recording(plan, load(record), conditions, outcome, history);
   }
 
   /** Returns the checker's verdict on the history up to `ms`. */

@@ -1,7 +1,9 @@
 // The visualizer's animated view (the "stage"). It connects the simulation (play-session.ts), the playback clock
 // (player.ts), the drawing (picture.ts) and the controls.
 //
-// The simulation's source is a lesson, a given plan, or an endless run whose recording grows while the user watches.
+// - A source says what to simulate: a lesson, a given plan, or an endless run that grows while the user watches.
+// - A recording is the result of simulating a source with the user's interventions. The view plays it back.
+// - A scene is a source, those interventions and a moment. The address, which is the URL's fragment, encodes a scene.
 
 import type { Action, Link, Plan } from "../../../sweep/index.js";
 import { button, byId, el, fill } from "../dom.js";
@@ -10,7 +12,7 @@ import type { Message } from "../run.js";
 import type { Loaded } from "../scene.js";
 import { say } from "../toast.js";
 import { addressOf, readAddress, type Lessons, type Scene } from "./address.js";
-import { listenToAsks } from "./ask-form.js";
+import { listenToOperationForm } from "./ask-form.js";
 import { Guide } from "./guide.js";
 import { showLegend } from "./legend.js";
 import { Menu } from "./menu.js";
@@ -20,11 +22,14 @@ import { Player, speedText } from "./player.js";
 import { PlaySession } from "./play-session.js";
 import { FIRST_SOURCE, SIZES, type Endless, type Source } from "./source.js";
 import type { Moment, Recording } from "./recording.js";
+import { firstElectionMs } from "./story.js";
 
 /** An endless simulation opens this long before its first election. */
 const BEFORE_MS = 150;
 /** Minimum time for which a sentence is shown, unless the user steps. */
 const READING_MS = 900;
+/** From this playback speed on, only the major events are narrated. */
+const HIGH_SPEED = 0.25;
 /** The URL is updated once the view has rested this long. */
 const ADDRESS_MS = 250;
 
@@ -46,16 +51,19 @@ export class Stage {
   #needsRedraw = true;
   /** The real time at which the narration last changed. */
   #spokenAt = 0;
+  /** The address that was last written. It is empty for a given plan, which no address encodes. */
   #address = "";
   #addressTimer = 0;
 
   /** `toTimeline` is called to show the same moment in the timeline view. */
   constructor(lessons: Lessons, toTimeline: (recording: Recording, event: number) => void) {
     this.#lessons = lessons;
-    this.#session = new PlaySession(FIRST_SOURCE, () => {
+    const onNewRecording = (): void => {
+      // The player's current event is an index into the old recording.
       this.#player.forgetEvent();
       this.#needsRedraw = true;
-    });
+    };
+    this.#session = new PlaySession(FIRST_SOURCE, onNewRecording);
     this.#menu = new Menu((actions, message) => void this.#act(actions, message));
     this.#picture = new Picture((target, at) => {
       const moment = this.#moment();
@@ -63,18 +71,19 @@ export class Stage {
       this.#pause();
       this.#menu.open(target, at, moment);
     });
-    listenToAsks(
-      (ask) => void this.#act([ask], null),
-      () => this.#session.recording?.plan.clients.length ?? 0,
-    );
+
+    const countClients = (): number => this.#session.recording?.plan.clients.length ?? 0;
+    listenToOperationForm((operation) => void this.#act([operation], null), countClients);
     this.#player.nextStop = () => this.#guide?.nextStop ?? null;
     this.#player.onStop = () => this.#guide?.arrive();
-    this.#listen(() => {
+
+    const switchToTimeline = (): void => {
       const moment = this.#moment();
       if (moment === null) return;
       this.#pause();
       toTimeline(moment.recording, moment.event);
-    });
+    };
+    this.#bindControls(switchToTimeline);
     showLegend(byId("stage-legend"));
     requestAnimationFrame(this.#frame);
   }
@@ -97,7 +106,7 @@ export class Stage {
     this.#player.isPlaying = false;
     await this.#session.open(source, interventions, ms ?? 0);
     const recording = this.#session.recording as Recording;
-    const defaultMs = source.type === "endless" ? firstElectionMs(recording) - BEFORE_MS : 0;
+    const defaultMs = source.type === "endless" ? firstElectionMs(recording.story) - BEFORE_MS : 0;
     this.#player.goTo(ms ?? defaultMs);
 
     if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, recording);
@@ -133,10 +142,10 @@ export class Stage {
     this.#needsRedraw = true;
   }
 
-  #openScenario(change: Partial<Endless>): void {
+  #openEndless(change: Partial<Endless>): void {
     const { source } = this.#session;
-    const scenario = source.type === "endless" ? source : FIRST_SOURCE;
-    void this.open({ source: { ...scenario, ...change }, interventions: [], ms: null });
+    const endless = source.type === "endless" ? source : FIRST_SOURCE;
+    void this.open({ source: { ...endless, ...change }, interventions: [], ms: null });
   }
 
   #showSource(source: Source): void {
@@ -181,17 +190,17 @@ export class Stage {
     const servers = Array.from({ length: recording.plan.servers }, (_, server) => server);
     const states = recording.loaded.states.at(moment.event);
     const links = servers.flatMap((from) => servers.map((to): Link => [from, to]));
-    const cut = links.filter(([from, to]) => !recording.watch.reaches(from, to, ms));
+    const cut = links.filter(([from, to]) => !recording.conditions.reaches(from, to, ms));
     const actions: Action[] = cut.length > 0 ? [{ type: "heal", links: cut }] : [];
     for (const server of servers) {
       if (states[server]?.isUp !== true) actions.push({ type: "restart", server });
-      if (recording.watch.isSlow(server, ms)) actions.push({ type: "slow", server, byMs: 0 });
+      if (recording.conditions.isSlow(server, ms)) actions.push({ type: "slow", server, byMs: 0 });
     }
     if (actions.length === 0) say("All is well already.");
     void this.#act(actions, null);
   }
 
-  #listen(toTimeline: () => void): void {
+  #bindControls(switchToTimeline: () => void): void {
     const step = (direction: 1 | -1) => (): void => this.#step(direction);
     const speed = (by: number) => (): void => {
       this.#player.changeSpeed(by);
@@ -209,22 +218,24 @@ export class Stage {
       [
         action("h", "heal all links, start all servers", () => this.#healAll()),
         action("u", "undo what you did last", () => void this.#undo()),
-        action("n", "new run with another seed", () => this.#openScenario({ seed: this.#nextSeed() })),
+        action("n", "new run with another seed", () => this.#openEndless({ seed: this.#nextSeed() })),
         action("l", "lessons", () => this.#openLessons()),
         action("s", "copy a link to this very moment", () => void this.#share()),
         action("v", "why the answers are correct", () => this.#explain()),
-        action("t", "the same moment on the timeline", toTimeline),
+        action("t", "the same moment on the timeline", switchToTimeline),
         action("?", "this page", () => this.#help.showModal()),
       ],
     ]);
 
     const engine = byId("stage-engine") as HTMLSelectElement;
-    engine.addEventListener("change", () => this.#openScenario({ engine: engine.value as Endless["engine"] }));
+    engine.addEventListener("change", () => this.#openEndless({ engine: engine.value as Endless["engine"] }));
     const size = byId("stage-size") as HTMLSelectElement;
     size.addEventListener("change", () => {
       // The value is "SERVERS" or "MEMBERS of SERVERS".
-      const [servers = 0, members] = size.value.split(" of ").map(Number).reverse();
-      this.#openScenario({ servers, members });
+      const numbers = size.value.split(" of ").map(Number);
+      const servers = numbers.at(-1) ?? 0;
+      const members = numbers.length > 1 ? numbers[0] : undefined;
+      this.#openEndless({ servers, members });
     });
     this.#scrubber.addEventListener("input", () => this.#goTo(Number(this.#scrubber.value)));
     new ResizeObserver(() => (this.#needsRedraw = true)).observe(this.#root);
@@ -366,6 +377,7 @@ export class Stage {
     this.#panel.show(moment);
     this.#narrate(moment, nowMs);
 
+    // The scrubber covers the plan's phase of faults and operations, and not the final checks that follow it.
     this.#scrubber.max = String(Math.ceil(recording.plan.chaosMs));
     this.#scrubber.value = String(ms);
     this.#scrubber.setAttribute("aria-valuetext", `${(ms / 1000).toFixed(2)} seconds`);
@@ -387,17 +399,12 @@ export class Stage {
    * readable.
    */
   #narrate({ event, speed, recording }: Moment, nowMs: number): void {
-    const isFast = this.#player.isPlaying && speed >= 0.25;
-    const told = recording.story.findLast((each) => each.event <= event && (!isFast || each.isBig));
+    const isFast = this.#player.isPlaying && speed >= HIGH_SPEED;
+    const told = recording.story.findLast((each) => each.event <= event && (!isFast || each.isMajor));
     const text = told?.text ?? "";
     if (text === this.#narration.textContent) return;
     if (this.#player.isPlaying && nowMs - this.#spokenAt < READING_MS) return;
     this.#spokenAt = nowMs;
     this.#narration.textContent = text;
   }
-}
-
-/** Returns the time at which the narration first reports a candidate, or 0 if it never does. */
-function firstElectionMs({ story }: Recording): number {
-  return story.find(({ text }) => text.includes("asks for votes"))?.ms ?? 0;
 }

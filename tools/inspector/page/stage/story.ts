@@ -14,13 +14,19 @@ export interface StoryEvent {
   readonly ms: number;
   readonly text: string;
   /** Whether the event concerns leadership or a fault. Such events are narrated even at high speeds. */
-  readonly isBig: boolean;
+  readonly isMajor: boolean;
 }
 
 const OPERATION_EVENTS: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return]);
 
-/** Matches those sentences of `#step` that do not count as big: commits and single votes. */
+/** Matches the two sentences of `#step` that are not major: "Entry 7 is committed" and "S1 votes for S0". */
 const MINOR_SENTENCES = /^Entry|votes for/;
+/** These words are in the sentence about a new candidate, and in no other. */
+const ASKS_FOR_VOTES = "asks for votes";
+
+/** The recorder (../../recording.ts) begins its notes of member changes and of the user's interventions like this. */
+const OPERATOR_NOTE = "operator: ";
+const INTERVENTION_NOTE = "by hand";
 
 /** A server's state as of the last event that the narrator has processed. */
 interface Known {
@@ -44,19 +50,25 @@ export function storyOf(run: Run, plan: Plan): StoryEvent[] {
   return new Narrator(run, plan).tell();
 }
 
+/** Returns the time at which the narration first reports a candidate, or 0 if it never does. */
+export function firstElectionMs(story: readonly StoryEvent[]): number {
+  return story.find(({ text }) => text.includes(ASKS_FOR_VOTES))?.ms ?? 0;
+}
+
 class Narrator {
   readonly #run: Run;
   readonly #plan: StagePlan;
   readonly #servers: readonly Known[];
   readonly #story: StoryEvent[] = [];
+  /** The user's interventions that are still to come, except those that drop, delay or duplicate a single message. */
   readonly #actions: ClusterAction[];
   #committed = 0;
 
   constructor(run: Run, plan: Plan) {
     this.#run = run;
     this.#plan = plan;
-    const byHand = plan.interventions.filter(isClusterAction).sort((a, b) => a.seq - b.seq);
-    this.#actions = byHand.map(({ action }) => action);
+    const interventions = plan.interventions.filter(isClusterAction).sort((a, b) => a.seq - b.seq);
+    this.#actions = interventions.map(({ action }) => action);
     const all = Array.from({ length: plan.servers }, (_, server) => server);
     this.#servers = all.map(() => {
       return { role: RoleCode.follower, term: 0, votes: 0, lastIndex: 0, isUp: false, voters: all, learners: [] };
@@ -69,8 +81,8 @@ class Narrator {
       const text = this.#sentence(event);
       if (text === null) continue;
       const isOperation = OPERATION_EVENTS.has(run.kind[event] as number);
-      const isBig = !isOperation && !MINOR_SENTENCES.test(text);
-      const storyEvent = { event, ms: run.timeAt(event), text, isBig };
+      const isMajor = !isOperation && !MINOR_SENTENCES.test(text);
+      const storyEvent = { event, ms: run.timeAt(event), text, isMajor };
       // Merge equal sentences at the same time, as when all servers start together.
       const last = this.#story.at(-1);
       if (last?.text === text && last.ms === storyEvent.ms) this.#story.pop();
@@ -103,6 +115,7 @@ class Narrator {
       case EventKind.snapshot:
         return `S${server} puts entries 1 to ${run.b[event]} into a snapshot, and drops them from its log.`;
       case EventKind.restore:
+        // A restore at time 0 is only a part of the servers' first start.
         return run.timeAt(event) === 0 ? null : `S${server} takes over a snapshot of entries 1 to ${run.b[event]}.`;
       case EventKind.invoke:
       case EventKind.return:
@@ -113,8 +126,8 @@ class Narrator {
         return this.#fault(run.text(data as number), false);
       case EventKind.note: {
         const text = run.text(data as number);
-        if (text.startsWith("operator: ")) return `The operator asks to ${text.slice("operator: ".length)}.`;
-        return text.startsWith("by hand") ? this.#intervention() : null;
+        if (text.startsWith(OPERATOR_NOTE)) return `The operator asks to ${text.slice(OPERATOR_NOTE.length)}.`;
+        return text.startsWith(INTERVENTION_NOTE) ? this.#intervention() : null;
       }
       case EventKind.violation:
         return `A rule is broken: ${(data as number[]).map((id) => run.text(id)).join(", ")}.`;
@@ -127,9 +140,10 @@ class Narrator {
   #fault(text: string, begins: boolean): string | null {
     // A crash and its restart are narrated by their own events.
     if (text.startsWith("crash")) return null;
-    if (!text.startsWith("partition ")) return plainFault(text, begins);
+    if (!text.startsWith("partition ")) return otherFaultSentence(text, begins);
     if (!begins) return "The network is whole again.";
     const sides = text.slice("partition ".length).split(" | ");
+    // "S0 S1" becomes "S0, S1".
     const withCommas = sides.map((side) => side.replace(/(S\d+) (?=S)/g, "$1, "));
     return `The network splits into ${withCommas.join(" and ")}.`;
   }
@@ -169,10 +183,17 @@ class Narrator {
 
   /** Notes a change of a server's state, and narrates its most important part. A step has only what has changed. */
   #step(server: number, step: StepData): string | null {
-    const { r: role, t: term, v: votedFor, g: granters, c: commitIndex, m: voters, n: learners = [] } = step;
     const known = this.#servers[server] as Known;
-    if (voters !== undefined) return membersSentence(known, server, voters, learners);
 
+    // A step that changes the member list is narrated as only that.
+    const { m: voters, n: learners = [] } = step;
+    if (voters !== undefined) {
+      const sentence = membersSentence(known, server, voters, learners);
+      Object.assign(known, { voters, learners });
+      return sentence;
+    }
+
+    const { r: role, t: term, g: granters } = step;
     const formerRole = known.role;
     if (term !== undefined) known.term = term;
     if (granters !== undefined) known.votes = granters.length;
@@ -183,9 +204,13 @@ class Narrator {
     if (known.role !== formerRole) {
       const { length } = known.voters;
       if (known.role === RoleCode.leader) return `S${server} wins ${inTerm} with ${known.votes} of ${length} votes.`;
-      if (known.role === RoleCode.candidate) return `S${server} hears from no leader. It asks for votes in ${inTerm}.`;
+      if (known.role === RoleCode.candidate) {
+        return `S${server} hears from no leader. It ${ASKS_FOR_VOTES} in ${inTerm}.`;
+      }
       if (formerRole === RoleCode.leader) return `S${server} hears of ${inTerm}, and no longer leads.`;
     }
+
+    const { v: votedFor, c: commitIndex } = step;
     if (votedFor !== undefined && votedFor >= 0 && votedFor !== server) {
       return `S${server} votes for S${votedFor} in ${inTerm}.`;
     }
@@ -215,8 +240,8 @@ class Narrator {
   }
 }
 
-export function isRead({ f }: Operation): boolean {
-  return f === "get" || f === "read";
+export function isRead({ name }: Operation): boolean {
+  return name === "get" || name === "read";
 }
 
 export function unquote(text: string): string {
@@ -225,10 +250,10 @@ export function unquote(text: string): string {
 
 /** Returns the words that follow "asks". */
 function requestText(operation: Operation): string {
-  const { argument, f, key } = operation;
+  const { argument, name, key } = operation;
   if (isRead(operation)) return `for ${key}`;
-  if (f === "delete") return `to delete ${key}`;
-  if (f === "append") return `to append ${unquote(argument)} to ${key}`;
+  if (name === "delete") return `to delete ${key}`;
+  if (name === "append") return `to append ${unquote(argument)} to ${key}`;
   return `to set ${key} to ${unquote(argument)}`;
 }
 
@@ -241,16 +266,14 @@ function trackLog(known: Known, { s: snapshotIndex, f: firstIndex, e: entries = 
   return isOverwrite ? firstIndex : null;
 }
 
-/** Notes a server's new member list, and describes the change if that server leads. */
+/** Describes the change of a server's member list, if that server leads. */
 function membersSentence(
-  known: Known,
+  before: Readonly<Known>,
   server: number,
   voters: readonly number[],
   learners: readonly number[],
 ): string | null {
-  const before = { ...known };
-  Object.assign(known, { voters, learners });
-  if (known.role !== RoleCode.leader) return null;
+  if (before.role !== RoleCode.leader) return null;
 
   const quorum = `A majority is ${Math.floor(voters.length / 2) + 1} of ${voters.length} voters.`;
   const promoted = voters.find((id) => !before.voters.includes(id));
@@ -262,7 +285,7 @@ function membersSentence(
 }
 
 /** Describes a fault other than a crash or a partition, such as "cut S0→S1 S1→S0". */
-function plainFault(text: string, begins: boolean): string | null {
+function otherFaultSentence(text: string, begins: boolean): string | null {
   const [, cut] = /^cut (.*)/.exec(text) ?? [];
   if (cut !== undefined) {
     const links = cut.split(" ").map((link) => link.replace("→", " to "));

@@ -10,4 +10,4 @@ const termWord = (plan: Plan): string => (plan.engine === "paxos" ? "ballot" : "
 export const termText = (plan: Plan, term: number): string => `${termWord(plan)} ${termNumber(term)}`;
 
 /** Formats a term or ballot in short, such as "t3". */
-export const termSign = (plan: Plan, term: number): string => termWord(plan).charAt(0) + termNumber(term);
+export const shortTermText = (plan: Plan, term: number): string => termWord(plan).charAt(0) + termNumber(term);

@@ -28,7 +28,7 @@ export function hitTest(x: number, y: number, scene: Scene): Hit | null {
  * Returns the events whose ticks are at a point of a program's lane: its starts and exits, output, or a watch's
  * deliveries.
  */
-export function ticksAt(x: number, y: number, scene: Scene): number[] {
+export function programEventsAt(x: number, y: number, scene: Scene): number[] {
   const { viewport, loaded, lanes } = scene;
   // `clientAt` returns -1 - c for client c, and this converts it back to an index.
   const program = loaded.visible.programs[-1 - (lanes.clientAt(y) ?? 0)];

@@ -102,7 +102,7 @@ function drawOperation(
   scene: Scene,
 ): void {
   const { theme, selection, loaded } = scene;
-  const { f, key, argument, outcome, invoked } = operation;
+  const { name, key, argument, outcome, invoked } = operation;
   const isIllegal = loaded.run.record.illegal?.operation === invoked;
   const isKnown = outcome === "ok";
   const frame = frameOf(operation, scene);
@@ -114,6 +114,6 @@ function drawOperation(
   if (frame !== null) surface.line(frame, 1.6, [x, y, right, y, right, bottom, x, bottom, x, y]);
   if (width < 26 || height < 8) return;
   const font = height < 11 ? "9px" : "10px";
-  const text = surface.fit(font, `${f} ${key} ${argument}`.trim(), width - 6);
+  const text = surface.fit(font, `${name} ${key} ${argument}`.trim(), width - 6);
   surface.text(isIllegal ? "#ffffff" : theme["on-term"], font, text, x + 3, y + height / 2 + 0.5);
 }

@@ -3,7 +3,7 @@
 import type { Surface } from "../draw.js";
 import type { Message } from "../run.js";
 import type { Scene } from "../scene.js";
-import { classOf, MESSAGE_CLASSES } from "../format.js";
+import { classOf, MESSAGE_CLASSES } from "../message-text.js";
 
 /** More arrows than this are unreadable, so the timeline draws a histogram of the messages instead. */
 const MOST_ARROWS = 1000;

@@ -3,7 +3,9 @@
 
 import { clientActor } from "../../../../sim/internal.js";
 import type { Surface } from "../draw.js";
-import { fieldOf, nameOf, operationGist, VERBS } from "../format.js";
+import { operationGist, VERBS } from "../event-text.js";
+import { nameOf } from "../format.js";
+import { fieldOf } from "../message-text.js";
 import { GUTTER, LIFE_ROW, OUTPUT_ROW, TCP_ROW } from "./lanes.js";
 import type { Operation, Run } from "../run.js";
 import type { Scene } from "../scene.js";

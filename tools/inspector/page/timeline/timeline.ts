@@ -77,7 +77,7 @@ function drawFaultLabels(surface: Surface, { theme, viewport, loaded }: Scene): 
   }
 }
 
-function drawMarks(surface: Surface, { theme, viewport, loaded, hits, divergence, lanes }: Scene): void {
+function drawMarks(surface: Surface, { theme, viewport, loaded, matches, divergence, lanes }: Scene): void {
   const { run } = loaded;
   const xOf = (event: number): number => viewport.x(run.timeAt(event));
   for (const event of run.marks.violation) {
@@ -94,7 +94,7 @@ function drawMarks(surface: Surface, { theme, viewport, loaded, hits, divergence
     const x = xOf(divergence);
     surface.line(theme.diverge, 1.5, [x, AXIS_HEIGHT, x, lanes.height], 1, [5, 4]);
   }
-  for (const x of new Set(hits.map((event) => Math.round(xOf(event))))) {
+  for (const x of new Set(matches.map((event) => Math.round(xOf(event))))) {
     if (x >= GUTTER && x <= surface.width) surface.box(theme.cursor, x, lanes.top - 4, 1.5, 5);
   }
 }

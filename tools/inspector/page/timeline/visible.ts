@@ -5,7 +5,7 @@ import { lowerBound } from "../../../../runtime/index.js";
 import { EventKind, PROGRAM_EVENTS } from "../../../../sim/internal.js";
 import type { FaultSpan, Message, Operation, Run } from "../run.js";
 import type { Viewport } from "./viewport.js";
-import { classOf, MESSAGE_CLASSES } from "../format.js";
+import { classOf, MESSAGE_CLASSES } from "../message-text.js";
 
 const BLOCK = 64;
 

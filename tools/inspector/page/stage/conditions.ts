@@ -1,4 +1,4 @@
-// An observer of the simulated cluster, for the visualizer's animated view. It is unrelated to watches on keys.
+// An observer of the simulated cluster, for the visualizer's animated view.
 
 import { lowerBound } from "../../../../runtime/index.js";
 import type { CoreState, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
@@ -29,7 +29,7 @@ class Timeline<T> {
 }
 
 /** Records what the visualizer needs beyond the run's record: election timers, cut links and slow servers. */
-export class Watch implements ClusterObserver {
+export class Conditions implements ClusterObserver {
   readonly #timeouts: readonly Timeline<Timeout>[];
   readonly #links = new Timeline<readonly (readonly boolean[])[]>();
   readonly #slow = new Timeline<ReadonlySet<number>>();
