@@ -2,8 +2,8 @@
 // cluster, its clients' operations and its faults. The command runs many seeds and checks their invariants, replays one
 // run (--replay), or reduces a failing plan to a smaller one that still fails (--shrink).
 //
-// By default a run simulates only the consensus engine and the key/value store. --nodes simulates whole server nodes,
-// with their transport too. Observers follow a run's events to check it, and must not influence it.
+// By default a run simulates only the consensus engine, its storage and the key/value store. --nodes simulates whole
+// server nodes, with their transport too. Observers follow a run's events to check it, and must not influence it.
 
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
