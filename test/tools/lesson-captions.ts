@@ -275,7 +275,7 @@ export const CAPTIONS: Readonly<Record<string, readonly ((picture: Picture) => v
     (picture) => {
       expect(picture.writes.filter((write) => write.includes("S2"))).toEqual(["x+c to S2: done"]);
       expect(picture.valuesOf("x")).toEqual([undefined, undefined, "abc"]);
-      expect(picture.run.operations.at(-1)).toMatchObject({ f: "read", answer: expect.stringContaining('"abc"') });
+      expect(picture.run.operations.at(-1)).toMatchObject({ name: "read", answer: expect.stringContaining('"abc"') });
     },
   ],
   "one-at-a-time": [
