@@ -1,4 +1,4 @@
-import { RingMap, refusal, watchDeadline, type CallOptions, type Clock } from "../runtime/index.js";
+import { RingMap, errorBeforeStart, watchDeadline, type CallOptions, type Clock } from "../runtime/index.js";
 
 interface Waiter<T> {
   resolve(value: T): void;
@@ -39,7 +39,7 @@ export class Pending<T> {
   open(options: CallOptions): OpenCall<T> {
     const id = ++this.#count;
     // A call does not start if its options are invalid, its timeout is 0 or its signal is already aborted.
-    const startError = refusal(this.#what, options);
+    const startError = errorBeforeStart(this.#what, options);
     if (startError !== undefined) return { id, promise: Promise.reject(startError) };
 
     const promise = new Promise<T>((resolve, reject) => {

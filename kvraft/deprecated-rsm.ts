@@ -7,7 +7,7 @@ import {
   checkOptions,
   InvalidArgumentError,
   isBytes,
-  refusal,
+  errorBeforeStart,
   SnapshotBlob,
   withDeadline,
   type CallOptions,
@@ -128,7 +128,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
     if (misuse !== undefined) return Promise.reject(misuse);
     const { failure } = this.#core;
     if (failure !== null) return Promise.reject(failure);
-    const timeoutOrAbort = refusal("submit", options);
+    const timeoutOrAbort = errorBeforeStart("submit", options);
     if (timeoutOrAbort !== undefined) return Promise.reject(timeoutOrAbort);
 
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));

@@ -1,6 +1,6 @@
 // The errors of the key/value store, and the conversion of a write that the store has refused into its error.
 
-import { errorOf, KvraftError, visibleJson } from "../runtime/index.js";
+import { errorWithCode, KvraftError, visibleJson } from "../runtime/index.js";
 import { Refused, type Refusal } from "./commands.js";
 
 /** The value would exceed the cluster's size limit, so nothing was written. Code `VALUE_TOO_LARGE`. */
@@ -171,8 +171,8 @@ export class LeaseEndedError extends KvraftError {
  * A call on a sharded store touches more than one folder, so nothing was done. A folder is the part of a key that
  * decides its shard, such as "acme" in "acme/orders/7". Code `CROSS_FOLDER`.
  */
-export class CrossFolderError extends errorOf("CROSS_FOLDER") {
-  // `errorOf` makes a base class with this code, whose constructor takes the whole message.
+export class CrossFolderError extends errorWithCode("CROSS_FOLDER") {
+  // `errorWithCode` makes a base class with this code, whose constructor takes the whole message.
   static kvraftName = "CrossFolderError";
 }
 

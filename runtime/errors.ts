@@ -54,7 +54,7 @@ function hasInstance(this: ErrorClass, value: unknown): boolean {
   return false;
 }
 
-/** The constructor of an error class that has a fixed code, as `errorOf` returns it. */
+/** The constructor of an error class that has a fixed code, as `errorWithCode` returns it. */
 export interface PlainError {
   new (message: string, options?: { cause?: unknown }): KvraftError;
 }
@@ -62,9 +62,9 @@ export interface PlainError {
 /**
  * Returns a base class for errors that have a fixed code and no extra fields.
  *
- * @example class DecodeError extends errorOf("DECODE") {}
+ * @example class DecodeError extends errorWithCode("DECODE") {}
  */
-export function errorOf(code: string): PlainError {
+export function errorWithCode(code: string): PlainError {
   return class extends KvraftError {
     constructor(message: string, options?: { cause?: unknown }) {
       super(code, message, options);
@@ -127,7 +127,7 @@ export class InvalidArgumentError extends KvraftError {
 /**
  * An invariant of the protocol does not hold: a bug, or damaged storage. Code `INVARIANT`. Never caught and ignored.
  */
-export class InvariantError extends errorOf("INVARIANT") {
+export class InvariantError extends errorWithCode("INVARIANT") {
   static kvraftName = "InvariantError";
 }
 

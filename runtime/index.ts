@@ -30,7 +30,7 @@ export {
   AbortError,
   assert,
   describeLastReplies,
-  errorOf,
+  errorWithCode,
   ignoreExpected,
   InvalidArgumentError,
   InvariantError,
@@ -53,7 +53,7 @@ export {
   alarmIn,
   closeWithin,
   onAbort,
-  refusal,
+  errorBeforeStart,
   rejectAtCaller,
   withDeadline,
   watchDeadline,
@@ -104,7 +104,7 @@ export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from ".
 
 // Validators of untrusted values, such as `number(0, 1)`.
 export {
-  allOf,
+  requiredFields,
   boolean,
   hidden,
   integer,
@@ -118,7 +118,7 @@ export {
   portNumber,
   positive,
   readText,
-  someOf,
+  optionalFields,
 } from "./options/checks.js";
 export type { Check, Checked, Checks } from "./options/checks.js";
 

@@ -3,7 +3,7 @@
 // An async generator queues `return()` and `throw()` behind a pending `next()`, which may wait forever. A stream that
 // is destroyed calls one of them at just such a moment. So every public generator that can wait is wrapped here.
 
-import { onAbort, refusal, rejectAtCaller } from "./time/deadlines.js";
+import { onAbort, errorBeforeStart, rejectAtCaller } from "./time/deadlines.js";
 
 /**
  * Makes `return` and `throw` call `interrupt` if a `next` is pending. `interrupt` must make that `next` fail, and the
@@ -68,7 +68,7 @@ async function* untilEnded<T>(
   ended: AbortController,
   make: (signal: AbortSignal) => AsyncIterable<T>,
 ): AsyncGenerator<T, void> {
-  const refused = signal ? refusal(call, { signal }) : undefined;
+  const refused = signal ? errorBeforeStart(call, { signal }) : undefined;
   if (refused !== undefined) throw refused;
   const removeListener = signal ? onAbort(signal, () => ended.abort(signal.reason)) : undefined;
   try {

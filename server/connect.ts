@@ -48,7 +48,7 @@ import { verify, type Verification, type VerifyOptions, type VerifyRoute } from 
 import { addressText } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
 import { clientKeyring } from "./config/credential-files.js";
-import { ConfigError, configured } from "./config/error.js";
+import { ConfigError, withConfigErrors } from "./config/error.js";
 import { resolveSeeds, type SeedAddress, type Seeds } from "./config/seed-addresses.js";
 import { DEFAULT_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
@@ -98,8 +98,7 @@ export class KvClient implements AsyncDisposable {
    */
   constructor(options: SeedOptions, keyring: Keyring | undefined, identity?: string);
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
-    // `configured` rethrows an InvalidArgumentError as a ConfigError.
-    configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
+    withConfigErrors(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
 
     // Take out the options of the client itself. The remaining `settings` describe the cluster and its credentials.
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
@@ -384,7 +383,7 @@ export function connect(first?: Seeds | WithUnits<ClientSettings>, second?: With
   // The casts drop `WithUnits`: a value such as "5s" becomes a number later, when the settings are resolved.
   const target = first as Seeds | SeedOptions | undefined;
   const options = second as ClientSettings | undefined;
-  configured(() => checkIsOptions("connect", options ?? {}, CLIENT_OPTIONS));
+  withConfigErrors(() => checkIsOptions("connect", options ?? {}, CLIENT_OPTIONS));
 
   // The form connect(): `withFoundCluster` finds the cluster as the command line does.
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));

@@ -27,7 +27,7 @@ import type { NodeOptions } from "./parts/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
 import { defaultTimeoutOf, type DefaultTimeout } from "./client/default-timeout.js";
 import { resolveNode } from "./config/config.js";
-import { ConfigError, configured } from "./config/error.js";
+import { ConfigError, withConfigErrors } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
 import { stillLoading } from "./protocol/loading.js";
 import { afterLocalLeases, type GatedEnd } from "./local-leases.js";
@@ -272,7 +272,7 @@ function checkStoreOptions(options: GivenOptions): void {
       throw new ConfigError(name, `openStore has no option ${name}; ${instead}`);
     }
   }
-  configured(() => checkOptions("openStore", options, STORE_OPTIONS));
+  withConfigErrors(() => checkOptions("openStore", options, STORE_OPTIONS));
   const shared = options.shared ?? false;
   if (typeof shared !== "boolean") {
     throw new ConfigError("shared", `shared must be true or false, not ${JSON.stringify(shared)}`);

@@ -6,7 +6,7 @@ import type { NodeOptions } from "./parts/node-options.js";
 import { auditingAtAnyLevel } from "./audit/any-level.js";
 import { plaintextWarning } from "./config/plaintext-warning.js";
 import { resolveNode, type ResolvedNode } from "./config/config.js";
-import { ConfigError, configured } from "./config/error.js";
+import { ConfigError, withConfigErrors } from "./config/error.js";
 import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./config/settings.js";
 import type { AnyOnePieceMachine } from "./deprecated-options.js";
 import type { GroupSettings } from "./group/group.js";
@@ -67,7 +67,7 @@ export function makeNode(options: NodeOptions): KvNode {
       `startNode needs an object of options, such as ${example}; for a store in this process alone, call openStore()`,
     );
   }
-  configured(() => checkSettingNames("startNode", options, NODE_OPTIONS));
+  withConfigErrors(() => checkSettingNames("startNode", options, NODE_OPTIONS));
 
   // `resolveNode` takes only the settings that a configuration file can hold. So drop the options that exist only in
   // code. The node still gets them, through `options`.
@@ -92,10 +92,9 @@ export function makeNode(options: NodeOptions): KvNode {
 
   for (const [group, machine] of Object.entries(stateMachines)) {
     if (typeof machine?.apply !== "function") throw mustBe(`stateMachines.${group}`, "a state machine", machine);
-    // `configured` turns errors into ConfigErrors.
-    const wellFormedName = configured(() => nameCheck(group, "stateMachines: group"));
+    const wellFormedName = withConfigErrors(() => nameCheck(group, "stateMachines: group"));
     // No other group may have the name.
-    configured(() => checkGroupName(wellFormedName, `stateMachines.${group}`, config.groups));
+    withConfigErrors(() => checkGroupName(wellFormedName, `stateMachines.${group}`, config.groups));
   }
   if (config.groups.length === 0 && Object.keys(stateMachines).length === 0) {
     throw new ConfigError("groups", "a node needs at least one group; name one in groups or stateMachines");
@@ -143,7 +142,9 @@ function plainSettingsOf(group: string, settings: GroupSettings | undefined): Gr
 
   const size = plain["maxRaftState"];
   if (typeof size === "string") {
-    plain["maxRaftState"] = configured(() => nodeSettings.maxRaftState(size, `groupSettings.${group}.maxRaftState`));
+    plain["maxRaftState"] = withConfigErrors(() =>
+      nodeSettings.maxRaftState(size, `groupSettings.${group}.maxRaftState`),
+    );
   }
   return plain;
 }
@@ -183,6 +184,6 @@ function checkGroupSettings(groupSettings: NonNullable<NodeOptions["groupSetting
       }
       if (!groups.includes(group)) process.emitWarning(`${field} is ignored: stateMachines has no group "${group}"`);
     }
-    configured(() => checkOptions(`groupSettings.${group}`, settings ?? undefined, GROUP_SETTINGS));
+    withConfigErrors(() => checkOptions(`groupSettings.${group}`, settings ?? undefined, GROUP_SETTINGS));
   }
 }

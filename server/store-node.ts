@@ -63,13 +63,13 @@ export function untilFailed(group: Group, localEnd: ClientEnd): ClientEnd {
     ...localEnd,
     call: (method, args, hint) => {
       const failure = group.failure ?? group.suspension.cause;
-      return failure === null ? localEnd.call(method, args, hint) : Promise.reject(errorOfFailed(failure));
+      return failure === null ? localEnd.call(method, args, hint) : Promise.reject(failedStoreError(failure));
     },
   };
 }
 
 /** Returns the error for a call of a store whose node has failed. */
-export function errorOfFailed(failure: Error): Error {
+export function failedStoreError(failure: Error): Error {
   if (failure instanceof HeapTooSmallError) return failure;
   return Object.assign(new StoppedError(`the store has stopped: ${failure.message}`), { cause: failure });
 }

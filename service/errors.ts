@@ -1,4 +1,4 @@
-import { errorOf, KvraftError } from "../runtime/index.js";
+import { errorWithCode, KvraftError } from "../runtime/index.js";
 
 /**
  * The server that accepted a command lost its leadership before it applied the command. Code `LEADERSHIP_LOST`. Clients
@@ -64,17 +64,18 @@ export class StateMachineError extends KvraftError {
   }
 }
 
-// The next two errors take only a message and have no fields of their own, so `errorOf` supplies their constructor.
+// The next two errors take only a message and have no fields of their own, so `errorWithCode` supplies their
+// constructor.
 
 /** The user lacks permission for the call, and nothing was done. Code `NOT_PERMITTED`. */
-export class NotPermittedError extends errorOf("NOT_PERMITTED") {
+export class NotPermittedError extends errorWithCode("NOT_PERMITTED") {
   static kvraftName = "NotPermittedError";
 }
 
 /**
  * The call needs a higher cluster or state machine version than is in force. Nothing was done. Code `VERSION_TOO_LOW`.
  */
-export class VersionError extends errorOf("VERSION_TOO_LOW") {
+export class VersionError extends errorWithCode("VERSION_TOO_LOW") {
   static kvraftName = "VersionError";
 }
 

@@ -2,7 +2,7 @@
 // next one after a join, a leave or a move. All functions here are pure.
 
 import {
-  allOf,
+  requiredFields,
   integer,
   InvalidArgumentError,
   listOf,
@@ -55,11 +55,11 @@ const addresses: Check<readonly string[]> = (value, field) => {
   if (list.length > 0) return list;
   throw mustBe(field, "a list of at least one address", value);
 };
-const groupFields = allOf(
+const groupFields = requiredFields(
   /* required */ { name: groupName, servers: addresses },
   /* optional */ { group: nonEmpty, clusterId: nonEmpty, clusterIdentity: nonEmpty },
 );
-const configFields = allOf({
+const configFields = requiredFields({
   number: integer(),
   shards: listOf((value, field) => (value === null ? null : groupName(value, field)), "group names"),
   groups: listOf((value, field) => withoutIdentity(groupFields(value, field)), "groups"),

@@ -1,22 +1,22 @@
 // The errors of setting up a sharded store and of moving its shards.
 
-import { errorOf } from "../runtime/index.js";
+import { errorWithCode } from "../runtime/index.js";
 
 /** The code with which a group of a sharded store denies a call that was not routed. */
 export const SHARDED = "SHARDED";
 
 /** Returns the advice to append to an error that a lost group may have caused. */
-export function ifLost(name: string): string {
+export function lostGroupAdvice(name: string): string {
   return `if the group is lost for good, see "kvraft shards leave ${name} --abandon --dry-run"`;
 }
 
 /** The group holds no shard map, or the map has no first configuration. Code `NOT_SHARDED`. */
-export class NotShardedError extends errorOf("NOT_SHARDED") {
+export class NotShardedError extends errorWithCode("NOT_SHARDED") {
   static kvraftName = "NotShardedError";
 }
 
 /** The map already has a first configuration. Code `ALREADY_SHARDED`. */
-export class AlreadyShardedError extends errorOf("ALREADY_SHARDED") {
+export class AlreadyShardedError extends errorWithCode("ALREADY_SHARDED") {
   static kvraftName = "AlreadyShardedError";
 }
 
@@ -24,11 +24,11 @@ export class AlreadyShardedError extends errorOf("ALREADY_SHARDED") {
  * The group has keys of its own, belongs to another sharded store, or has joined under another name. Code
  * `GROUP_IN_USE`.
  */
-export class GroupInUseError extends errorOf("GROUP_IN_USE") {
+export class GroupInUseError extends errorWithCode("GROUP_IN_USE") {
   static kvraftName = "GroupInUseError";
 }
 
 /** A shard cannot move, for example because its target has no capacity. The shard is intact. Code `MOVE_BLOCKED`. */
-export class MoveBlockedError extends errorOf("MOVE_BLOCKED") {
+export class MoveBlockedError extends errorWithCode("MOVE_BLOCKED") {
   static kvraftName = "MoveBlockedError";
 }

@@ -14,7 +14,7 @@ export {
 } from "./abandon/plan.js";
 export { makeMapClerk, makeRouter } from "./client/clerk.js";
 export { checkGroup, DEFAULT_SHARDS, groupName, MAX_SHARDS } from "./config.js";
-export { ifLost } from "./errors.js";
+export { lostGroupAdvice } from "./errors.js";
 export { groupsOf, PLACEMENTS, stateOf, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";

@@ -2,7 +2,7 @@
 // Jepsen. (The store's past revisions, also called its history, are unrelated.) This file has the event types, their
 // validation, and the `HistoryRecorder` with which a test writes a history.
 
-import { errorOf, isCount } from "../runtime/index.js";
+import { errorWithCode, isCount } from "../runtime/index.js";
 
 /**
  * The kind of an operation. `HistoryEvent` has a table of them all.
@@ -127,7 +127,7 @@ export interface HistoryEvent {
 }
 
 /** Thrown for a malformed history. Code `BAD_HISTORY`; the message names the line or event, and the field. */
-export class HistoryError extends errorOf("BAD_HISTORY") {
+export class HistoryError extends errorWithCode("BAD_HISTORY") {
   static kvraftName = "HistoryError";
 }
 

@@ -12,7 +12,7 @@ import {
   positive,
   shellVariables,
 } from "../runtime/index.js";
-import { boolean, mustBe, readText, someOf } from "../runtime/index.js";
+import { boolean, mustBe, readText, optionalFields } from "../runtime/index.js";
 import { checkConditions, quietConditions, type LinkConditions } from "../sim/internal.js";
 
 /** The options of `simulateStore`. */
@@ -115,7 +115,7 @@ function refuseNetworkNames(options: SimulateStoreOptions | undefined): void {
 export function settingsOf(options: SimulateStoreOptions, env: Environment): Settings {
   checkIsOptions("simulateStore", options, Object.keys(CHECKS));
   refuseNetworkNames(options);
-  const given = someOf(CHECKS)(options, "");
+  const given = optionalFields(CHECKS)(options, "");
   const seedRange = seedRangeOf("simulateStore", given, env, 1);
   const { KVRAFT_SEED: seedText, KVRAFT_FAULTS: faultsText } = env;
   if (faultsText && !seedText) {

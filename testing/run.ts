@@ -4,7 +4,7 @@
 
 import { createHash } from "node:crypto";
 
-import { getOrMake, KvraftError, refusal } from "../runtime/index.js";
+import { getOrMake, KvraftError, errorBeforeStart } from "../runtime/index.js";
 import { MessageRecorder, RunRecorder, simulate } from "../sim/internal.js";
 import type { CheckResult, NetObserver, SimReport, SimRuntime } from "../sim/internal.js";
 import type { SimulatedCluster } from "./contract.js";
@@ -160,8 +160,8 @@ export async function runOnce(settings: Settings, body: TestBody, plan: RunPlan,
     run.failure ??= { error };
   }
 
-  // An abort is no failure of the seed. `refusal` returns an AbortError if the signal has aborted.
-  const abortError = refusal("simulateStore", cancellation);
+  // An abort is no failure of the seed. `errorBeforeStart` returns an AbortError if the signal has aborted.
+  const abortError = errorBeforeStart("simulateStore", cancellation);
   if (abortError !== undefined) throw abortError;
   return run;
 }

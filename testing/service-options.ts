@@ -5,7 +5,7 @@ import { isBuiltin } from "node:module";
 import { isAbsolute, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import { boolean, checkIsOptions, InvalidArgumentError, listOf, mustBe, someOf } from "../runtime/index.js";
+import { boolean, checkIsOptions, InvalidArgumentError, listOf, mustBe, optionalFields } from "../runtime/index.js";
 import type { RunOptions } from "./contract.js";
 import type { ServiceSpec } from "./services/index.js";
 
@@ -42,7 +42,7 @@ export function specOf(file: unknown, options: RunOptions, defaultName: string):
     modules = new Map(),
     crashes = true,
     restart = false,
-  } = someOf(CHECKS)(options, "");
+  } = optionalFields(CHECKS)(options, "");
   return { name, file: existingFile(file, "the entry file of run"), env, args, fakes: modules, crashes, restart };
 }
 

@@ -10,7 +10,7 @@
 import { ClerkFacade, KV_SERVICE, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, listOf } from "../runtime/index.js";
-import { mustBe, nonEmpty, oneOf, positive, someOf, timeOfDay, withDeadline } from "../runtime/index.js";
+import { mustBe, nonEmpty, oneOf, positive, optionalFields, timeOfDay, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Clock, Random, Runtime, Sockets } from "../runtime/index.js";
 import { actorOf, clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
 import type { Cluster, NetObserver, Process, Scopes } from "../sim/internal.js";
@@ -36,8 +36,8 @@ import { TcpRecorder } from "./tcp-recorder.js";
 const ALL_FAULTS = [...SERVER_FAULTS, ...APP_FAULTS];
 const LEADER_POLL_MS = 10;
 
-const checkChaosOptions = someOf({ faults: listOf(oneOf(ALL_FAULTS), "kinds of faults") });
-const checkSpawnOptions = someOf({ name: nonEmpty });
+const checkChaosOptions = optionalFields({ faults: listOf(oneOf(ALL_FAULTS), "kinds of faults") });
+const checkSpawnOptions = optionalFields({ name: nonEmpty });
 
 /** The parts of a run that its cluster reports to. */
 export interface RunContext extends CallContext {

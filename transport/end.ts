@@ -6,7 +6,7 @@ import {
   encode,
   InvalidArgumentError,
   pausesOf,
-  refusal,
+  errorBeforeStart,
   TimeoutError,
   withDeadline,
   integer,
@@ -354,7 +354,7 @@ class MultiConnectionEnd implements NodeEnd {
   async ready(options: CallOptions = {}): Promise<void> {
     if (this.#main.status === "closed") throw closed();
     // Fail at once if the options are invalid, the timeout is 0 or the signal is already aborted.
-    const optionsError = refusal("ready", options);
+    const optionsError = errorBeforeStart("ready", options);
     if (optionsError !== undefined) throw optionsError;
     if (this.#main.status === "ready") return;
 

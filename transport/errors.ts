@@ -1,10 +1,10 @@
-import { decode, DecodeError, errorOf, KvraftError } from "../runtime/index.js";
+import { decode, DecodeError, errorWithCode, KvraftError } from "../runtime/index.js";
 
 /**
  * A protocol violation: a wrong length, an unknown frame kind, undecodable bytes or a stalled frame. Only the affected
  * connection is closed. Code `BAD_FRAME`.
  */
-export class FrameError extends errorOf("BAD_FRAME") {
+export class FrameError extends errorWithCode("BAD_FRAME") {
   static kvraftName = "FrameError";
 }
 
@@ -70,7 +70,7 @@ export class ListenError extends KvraftError {
 }
 
 /** A connection could not be made, or was lost. `cause` is the system error, if any. Code `DISCONNECTED`. */
-export class DisconnectedError extends errorOf("DISCONNECTED") {
+export class DisconnectedError extends errorWithCode("DISCONNECTED") {
   static kvraftName = "DisconnectedError";
 }
 

@@ -102,7 +102,7 @@ export class EtcdDatabase {
   readonly keysWithLostLease: number = 0;
   readonly largestValueBytes: number = 0;
   /** The memory that the keys and leases take in a node. */
-  readonly state: Memory;
+  readonly liveMemory: Memory;
   readonly #index: KeyIndex;
   readonly #leases: Contents["leases"];
   readonly #items: IndexedItem[];
@@ -143,7 +143,7 @@ export class EtcdDatabase {
     }
 
     // The index counts every item as an object, whereas a node packs short items and so needs less.
-    this.state = memoryInNode(this.#items, leases.size);
+    this.liveMemory = memoryInNode(this.#items, leases.size);
   }
 
   get revision(): number {
@@ -170,7 +170,7 @@ export class EtcdDatabase {
   }
 
   /** The memory that the kept history takes in a node. */
-  get history(): Memory {
+  get historyMemory(): Memory {
     return this.#index.historyMemory;
   }
 
@@ -194,7 +194,7 @@ export class EtcdDatabase {
   async *chunks(rebase: Rebase | null, onProgress: OnProgress): AsyncGenerator<Uint8Array> {
     const { clockMs, rows } = leaseRowsOf([...this.#leases.values()]);
     const header = this.#headerOf(rebase, clockMs);
-    const total = this.#index.liveMemory.bytes + (rebase === null ? this.history.bytes : 0);
+    const total = this.#index.liveMemory.bytes + (rebase === null ? this.historyMemory.bytes : 0);
 
     let done = 0;
     let batch = { items: [] as Item[], undoRecords: [] as Past[], bytes: 0 };

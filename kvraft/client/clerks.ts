@@ -2,7 +2,7 @@ import {
   CALL_OPTIONS,
   checkOptions,
   closeWithin,
-  refusal,
+  errorBeforeStart,
   withDeadline,
   type CallOptions,
 } from "../../runtime/index.js";
@@ -84,7 +84,7 @@ export class Clerks implements AsyncDisposable {
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions("close", options, CALL_OPTIONS);
     // The call must not start if its options are invalid, its timeout is 0, or its signal is already aborted.
-    const error = refusal("close", options);
+    const error = errorBeforeStart("close", options);
     if (error) throw error;
 
     for (const { plain } of this.#openClerks) plain.closeLeasesAndWatches(options);

@@ -1,7 +1,14 @@
 // The server of single-decree Paxos: an RPC service that validates the proposers' requests (messages.ts), and passes
 // them to its `AcceptorStore`.
 
-import { allOf, checkOptions, integer, InvalidArgumentError, mustBe, type Check } from "../../runtime/index.js";
+import {
+  requiredFields,
+  checkOptions,
+  integer,
+  InvalidArgumentError,
+  mustBe,
+  type Check,
+} from "../../runtime/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { BadMessageError } from "../../consensus/index.js";
 import type { Storage } from "../../storage/index.js";
@@ -27,12 +34,12 @@ const something: Check<unknown> = (value, field) => {
   if (value !== undefined) return value;
   throw mustBe(field, "any value", value);
 };
-const aBallot = allOf({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer(1) });
+const aBallot = requiredFields({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer(1) });
 const aRegister = { key: checkKey, version: checkVersion };
-const inBallot = allOf({ ...aRegister, ballot: aBallot });
-const proposal = allOf({ ...aRegister, ballot: aBallot, value: something, author: aBallot });
-const readRequest = allOf({ key: checkKey }, { version: checkVersion });
-const trimming = allOf({ key: checkKey, below: checkVersion });
+const inBallot = requiredFields({ ...aRegister, ballot: aBallot });
+const proposal = requiredFields({ ...aRegister, ballot: aBallot, value: something, author: aBallot });
+const readRequest = requiredFields({ key: checkKey }, { version: checkVersion });
+const trimming = requiredFields({ key: checkKey, below: checkVersion });
 
 /**
  * Starts an acceptor from the state in its storage. Only the storage needs closing, which is up to the caller. After a
@@ -53,7 +60,7 @@ export function startAcceptor(options: AcceptorOptions): AcceptorServer {
       return DONE;
     }),
     Look: on(readRequest, ({ key, version }) => store.read(key, version)),
-    Versions: on(allOf({ key: checkKey }), ({ key }) => store.versions(key)),
+    Versions: on(requiredFields({ key: checkKey }), ({ key }) => store.versions(key)),
     Trim: on(trimming, async ({ below, key }) => {
       await store.trim(key, below);
       return DONE;

@@ -1,4 +1,11 @@
-import { Backoff, refusal, withDeadline, type CallOptions, type Clock, type Random } from "../../runtime/index.js";
+import {
+  Backoff,
+  errorBeforeStart,
+  withDeadline,
+  type CallOptions,
+  type Clock,
+  type Random,
+} from "../../runtime/index.js";
 
 const INITIAL_BACKOFF_MS = 10;
 const MAX_BACKOFF_MS = 320;
@@ -22,7 +29,7 @@ export function runWithDeadline<T>(
   maybeApplied: () => boolean,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const refused = refusal(what, options);
+  const refused = errorBeforeStart(what, options);
   if (refused) return Promise.reject(refused);
   const over = new AbortController();
   return withDeadline(clock, what, options, work(over.signal), (limit) => {

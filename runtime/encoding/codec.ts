@@ -7,10 +7,10 @@ import type { Packr as TypedPackr } from "msgpackr";
 
 import { isBytes } from "./bytes.js";
 import { MAX_DEPTH } from "./decode.js";
-import { errorOf } from "../errors.js";
+import { errorWithCode } from "../errors.js";
 
 /** A value cannot be encoded. The message gives the path to the offending field. Code `ENCODE`. */
-export class EncodeError extends errorOf("ENCODE") {
+export class EncodeError extends errorWithCode("ENCODE") {
   static kvraftName = "EncodeError";
 }
 

@@ -2,10 +2,10 @@
 // it allocates, so it is safe for bytes from the network.
 
 import { BytePool, isBytes } from "./bytes.js";
-import { errorOf } from "../errors.js";
+import { errorWithCode } from "../errors.js";
 
 /** The bytes are truncated, or were not written by `encode`. Code `DECODE`. */
-export class DecodeError extends errorOf("DECODE") {
+export class DecodeError extends errorWithCode("DECODE") {
   static kvraftName = "DecodeError";
 }
 

@@ -137,13 +137,14 @@ export function listOf<T>(item: Check<T>, what: string): Check<readonly T[]> {
 /**
  * Returns a check for an object that has all of `fields`, may have some of `others`, and has nothing else.
  *
- * @example allOf({ host: nonEmpty }, { port: portNumber }) // accepts { host: "a" } and { host: "a", port: 80 }
+ * @example requiredFields({ host: nonEmpty }, { port: portNumber }) // accepts { host: "a" } and { host: "a", port: 80
+ * }
  */
-export function allOf<C extends Checks, O extends Checks = {}>(
+export function requiredFields<C extends Checks, O extends Checks = {}>(
   fields: C,
   others?: O,
 ): Check<Checked<C> & Partial<Checked<O>>> {
-  const checkPresent = someOf({ ...fields, ...others });
+  const checkPresent = optionalFields({ ...fields, ...others });
   return (value, field) => {
     const found = checkPresent(value, field);
     // Calling the check of a missing field with undefined throws that field's own error message.
@@ -157,7 +158,7 @@ export function allOf<C extends Checks, O extends Checks = {}>(
 /**
  * Returns a check for an object that may have some of `fields`, and has nothing else. Undefined counts as absent.
  */
-export function someOf<C extends Checks>(fields: C): Check<Partial<Checked<C>>> {
+export function optionalFields<C extends Checks>(fields: C): Check<Partial<Checked<C>>> {
   const check = (value: unknown, field: string): Partial<Checked<C>> => {
     if (typeof value !== "object" || value === null || Array.isArray(value)) {
       throw mustBe(field, `an object with ${Object.keys(fields).join(", ")}`, value);

@@ -1,7 +1,7 @@
 // Tables of settings. Each setting is declared once, with its validator (checks.ts), default and help text. Its flag
 // and its environment variable are derived from its path: "tls.caFile" is also --tls-ca-file and KVRAFT_TLS_CA_FILE.
 
-import { someOf, type Check, type Checks } from "./checks.js";
+import { optionalFields, type Check, type Checks } from "./checks.js";
 import { InvalidArgumentError } from "../errors.js";
 import { QUANTITIES, withUnits } from "./units.js";
 
@@ -77,7 +77,7 @@ function trimming(parse: (text: string) => unknown): (text: string) => unknown {
  * @throws InvalidArgumentError
  */
 export function resolveSettings<S extends Settings>(settings: S, given: object = {}, field = ""): Resolved<S> {
-  const checkAll = someOf(withDeprecatedNames(settings));
+  const checkAll = optionalFields(withDeprecatedNames(settings));
   const pathOf = (name: string): string => (field === "" ? name : `${field}.${name}`);
   const givenValues = toCurrentNames(settings, checkAll(given, field), pathOf);
 

@@ -84,7 +84,7 @@ export async function rejectAtCaller(reason: unknown): Promise<never> {
 /**
  * Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is invalid or aborted.
  */
-export function refusal(what: string, options: CallOptions): Error | undefined {
+export function errorBeforeStart(what: string, options: CallOptions): Error | undefined {
   const { signal, timeoutMs } = options;
   if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs >= 0)) {
     return new InvalidArgumentError(`timeoutMs must be a number of milliseconds, 0 or more, not ${String(timeoutMs)}`);
@@ -188,7 +188,7 @@ export function within<T>(
   work: (limits: CallOptions) => Promise<T>,
   describeStall?: (timeoutMs: number) => Stall,
 ): Promise<T> {
-  const refused = refusal(what, options);
+  const refused = errorBeforeStart(what, options);
   if (refused !== undefined) return Promise.reject(refused);
   if (!options.signal && options.timeoutMs === undefined) return work({});
   return withSignal(clock, what, options, work, describeStall);

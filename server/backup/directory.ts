@@ -19,7 +19,7 @@ import {
   mustBe,
   nonEmpty,
   realRuntime,
-  refusal,
+  errorBeforeStart,
   watchDeadline,
 } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
@@ -121,7 +121,7 @@ async function* partsOf(
   progress: ReturnType<typeof progressOf>,
 ): AsyncGenerator<BackupPart> {
   // A backup does not begin if its timeout is 0 or its signal has fired.
-  const errorAtStart = refusal("backup", options);
+  const errorAtStart = errorBeforeStart("backup", options);
   if (errorAtStart !== undefined) throw errorAtStart;
 
   let cancelError: Error | undefined;

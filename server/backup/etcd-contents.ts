@@ -93,21 +93,23 @@ function heapNeededFor(bytesOnHeap: number): number {
  * key prefixes. The caller passes it in, because the module etcd/ is loaded only on demand.
  */
 export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRights): EtcdContents {
-  const { file, auth, state, revision, largestValueBytes, keysWithLostLease } = database;
+  const { file, auth, liveMemory, revision, largestValueBytes, keysWithLostLease } = database;
   return {
     kind: file.hasHash ? "snapshot" : "database",
     hasTornMeta: file.hasTornMeta,
     revision,
     compactedRevision: Math.max(0, database.compacted),
-    ...(database.hasHistory && { history: { bytes: database.history.bytes, firstRevision: database.oldestRevision } }),
+    ...(database.hasHistory && {
+      history: { bytes: database.historyMemory.bytes, firstRevision: database.oldestRevision },
+    }),
     isAuthEnabled: auth.isEnabled,
     users: auth.users.map(({ name, roles }) => {
       const rights = rightsOf([...new Set(roles)].flatMap((role) => auth.roles.get(role) ?? []));
       return { name, roles, ...nearestUser(name, roles.includes(ROOT), rights) };
     }),
     roles: [...auth.roles.keys()],
-    stateBytes: state.bytes,
-    needs: { memoryBytes: memoryNeededFor(state.bytes), heapBytes: heapNeededFor(state.heapBytes) },
+    stateBytes: liveMemory.bytes,
+    needs: { memoryBytes: memoryNeededFor(liveMemory.bytes), heapBytes: heapNeededFor(liveMemory.heapBytes) },
     largestValueBytes,
     longKeys: database.longKeys.map(({ key }) => ({
       start: fromByteString(key.slice(0, SHOWN_KEY_BYTES)),

@@ -1,7 +1,7 @@
 // Writes a backup in the format of `etcdctl snapshot save`, from a running store or from a kvraft backup. Such a file
 // holds one key/value group that is not sharded. The writer is in etcd/, which is loaded only when one is asked for.
 
-import { InvalidArgumentError, realRuntime, refusal } from "../../runtime/index.js";
+import { InvalidArgumentError, realRuntime, errorBeforeStart } from "../../runtime/index.js";
 import type { KvStore, Retention } from "../../kvraft/internal.js";
 import { BackupError } from "./errors.js";
 import { limitsOfNode } from "./etcd-contents.js";
@@ -70,7 +70,7 @@ export async function* toEtcdFormat(
   });
   if (chunks === undefined) throw noSuchStore(group, stores);
   for (const chunk of chunks) {
-    if (signal?.aborted) throw refusal("backup", { signal });
+    if (signal?.aborted) throw errorBeforeStart("backup", { signal });
     if (chunk.length > 0) yield chunk;
   }
 }

@@ -16,7 +16,7 @@ import {
   number,
   onAbort,
   oneOf,
-  refusal,
+  errorBeforeStart,
   timeOfDay,
   watchDeadline,
 } from "../../runtime/index.js";
@@ -115,7 +115,7 @@ class OnlineBackup {
   /** Asks a node for the plan, which lists the cluster's groups, and follows it within the caller's deadline. */
   async *#run<T>(follow: (plan: Plan) => AsyncIterable<T>): AsyncGenerator<T> {
     const { runtime } = this.#home;
-    const refused = refusal("backup", this.#options);
+    const refused = errorBeforeStart("backup", this.#options);
     if (refused !== undefined) throw refused;
     const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (makeError) =>
       this.cancel(makeError(/* maybeApplied */ false)),

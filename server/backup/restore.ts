@@ -17,7 +17,7 @@ import {
   nonEmpty,
   readText,
   realRuntime,
-  refusal,
+  errorBeforeStart,
   TimeoutError,
   timeOfDay,
 } from "../../runtime/index.js";
@@ -26,7 +26,7 @@ import { randomToken, SINCE } from "../../service/internal.js";
 import type { NewStore } from "../../shards/internal.js";
 import { absolutePath, realDiskFor } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
-import { ConfigError, configured } from "../config/error.js";
+import { ConfigError, withConfigErrors } from "../config/error.js";
 import { DEFAULT_ENGINE, DEFAULT_GROUP, nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
 import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId, type RestoreKind } from "../protocol/instance.js";
@@ -182,8 +182,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
 
-  // `configured` turns a validator's error into a ConfigError.
-  const resolved = configured(() => resolveOptions(options));
+  const resolved = withConfigErrors(() => resolveOptions(options));
   const directory = nodeDirectory(resolved.dataDir, idsOf(resolved.nodes)[0] as number);
   const { runtime = realRuntime(), disk = realDiskFor(directory), signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
@@ -222,7 +221,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
 
 /** @throws InvalidArgumentError if `signal` is no AbortSignal. It may be aborted. */
 function checkIsSignal(signal: AbortSignal | undefined): void {
-  const error = signal && refusal("restore", { signal });
+  const error = signal && errorBeforeStart("restore", { signal });
   if (error instanceof InvalidArgumentError) throw error;
 }
 
@@ -336,7 +335,7 @@ async function writeReplayed(
 
   const clusters: NewCluster[] = [];
   for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
-    const engine = resolved.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
+    const engine = resolved.engine ?? withConfigErrors(() => nodeSettings.engine(cluster.header.engine, "engine"));
     const groups = groupLoaders(replayed, cluster, restoredStore);
     clusters.push({
       dataDir,

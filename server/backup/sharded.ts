@@ -6,7 +6,7 @@
 // no shard has moved by the end.
 
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
-import { ifLost, MoveBlockedError, stateOf } from "../../shards/internal.js";
+import { lostGroupAdvice, MoveBlockedError, stateOf } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { hasReason } from "../protocol/reasons.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
@@ -29,7 +29,7 @@ export function inGroup(group: ShardGroup, error: unknown): unknown {
 }
 
 function unavailable(group: ShardGroup, problem: string): BackupError {
-  const adviceIfLost = ifLost(group.name);
+  const adviceIfLost = lostGroupAdvice(group.name);
   return new BackupError("UNAVAILABLE", `${placeOf(group)} ${problem}; ${adviceIfLost}`);
 }
 

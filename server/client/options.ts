@@ -4,7 +4,7 @@ import { checkSettingNames, getOrMake, processWide, type Runtime, type Sockets }
 import type { Waiting } from "../../service/internal.js";
 import type { ShardGroup } from "../../shards/internal.js";
 import type { Logger, TransportLimits } from "../../transport/index.js";
-import { configured } from "../config/error.js";
+import { withConfigErrors } from "../config/error.js";
 import { findCluster } from "../config/find-cluster.js";
 import type { Seeds } from "../config/seed-addresses.js";
 import { clusterSettings, type ClusterConfig } from "../config/settings.js";
@@ -66,7 +66,7 @@ export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name
 /** Adds the settings that the command line would find. A secret in `options` replaces one found in either form. */
 export function withFoundCluster(options: ClientSettings): SeedOptions {
   // A misspelling of `nodes` must not end as a cluster that was not found.
-  configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
+  withConfigErrors(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
   const { secret, secretFile, ...found } = findCluster();
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   const hasSecret = "secret" in given || "secretFile" in given;

@@ -1,13 +1,14 @@
 // Turns the settings that a user has given (settings.ts) into the configuration that a node or client runs with. It
 // fills in defaults, reads the files with secrets and certificates, and checks the rules that involve several settings.
 //
-// Validators throw InvalidArgumentError. Each entry point runs inside `configured`, which turns that into ConfigError.
+// Validators throw InvalidArgumentError. Each entry point runs inside `withConfigErrors`, which turns that into
+// ConfigError.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
 import { absolutePath, joinPath } from "../../storage/index.js";
 import { parseUserSecret, type Keys } from "../../transport/index.js";
-import { ConfigError, configured } from "./error.js";
+import { ConfigError, withConfigErrors } from "./error.js";
 import { checkEtcdLogin, resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
 import { exposedBy, textOf } from "./setting-files.js";
 import { clusterSettings, nodeSettings } from "./settings.js";
@@ -58,7 +59,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
 
 /** @throws ConfigError naming the field. */
 export function resolveCluster(values: object): ResolvedCluster {
-  return configured(() => completeCluster(resolveSettings(clusterSettings, withoutSchema(values))));
+  return withConfigErrors(() => completeCluster(resolveSettings(clusterSettings, withoutSchema(values))));
 }
 
 /** Reads the files that the cluster settings name, and requires `nodes`. */
@@ -81,7 +82,7 @@ function requireNodes(nodes: GivenCluster["nodes"]): readonly NodeAddress[] {
 /** Reads the secrets and certificates that these settings name. @throws ConfigError naming the field. */
 export function resolveKeys(values: object): Keys & Pick<ResolvedNode, "tls" | "etcdTls"> {
   const { secret, secretFile, previousSecret, previousSecretFile, tls, etcdTls } = nodeSettings;
-  return configured(() => {
+  return withConfigErrors(() => {
     const given = resolveSettings({ secret, secretFile, previousSecret, previousSecretFile, tls, etcdTls }, values);
     const current = secretOf("secret", given.secret, given.secretFile);
     const nodeTls = given.tls && loadTls("tls", given.tls);
@@ -127,7 +128,7 @@ function omit<T extends object, K extends keyof T>(values: T, names: readonly K[
 
 /** @throws ConfigError naming the field. */
 export function resolveNode(values: object): ResolvedNode {
-  return configured(() => {
+  return withConfigErrors(() => {
     const given = resolveSettings(nodeSettings, withoutSchema(values));
     const config = omit(given, HTTP_AND_ETCD_SETTINGS);
     const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;

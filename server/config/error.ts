@@ -15,7 +15,7 @@ export class ConfigError extends KvraftError {
  * Runs a validation of settings and converts its errors about a field into ConfigErrors, with `source` before the
  * message.
  */
-export function configured<T>(check: () => T, source = ""): T {
+export function withConfigErrors<T>(check: () => T, source = ""): T {
   try {
     return check();
   } catch (error) {

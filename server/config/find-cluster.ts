@@ -4,7 +4,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 
-import { ConfigError, configured } from "./error.js";
+import { ConfigError, withConfigErrors } from "./error.js";
 import { resolveSeeds, type SeedAddress } from "./seed-addresses.js";
 import { clusterSettings, DEFAULT_DATA_DIR, splitNodes, type ClusterConfig } from "./settings.js";
 import { clusterPart, combine, readConfigFile, unknownVariables, type Environment } from "./sources.js";
@@ -55,7 +55,7 @@ export function findCluster({ environment = process.env, flags, warn = warnOnce 
     const source = inFlag !== undefined ? "--nodes: " : typed !== undefined ? "KVRAFT_NODES: " : "";
     return {
       ...others,
-      nodes: configured(() => resolveSeeds(typeof nodes === "string" ? splitNodes(nodes) : nodes), source),
+      nodes: withConfigErrors(() => resolveSeeds(typeof nodes === "string" ? splitNodes(nodes) : nodes), source),
     };
   }
   const how =

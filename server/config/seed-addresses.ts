@@ -1,7 +1,7 @@
 // Parses and validates a client's seeds: the addresses that it first contacts, and from which it learns the members.
 
-import { InvalidArgumentError, mustBe, nonEmpty, integer, someOf } from "../../runtime/index.js";
-import { configured } from "./error.js";
+import { InvalidArgumentError, mustBe, nonEmpty, integer, optionalFields } from "../../runtime/index.js";
+import { withConfigErrors } from "./error.js";
 import { nodeId } from "./settings.js";
 
 /** An address at which a client first contacts a cluster: a node, a load balancer or a tunnel. */
@@ -17,11 +17,11 @@ export type Seeds = string | readonly (string | SeedAddress)[];
 
 const ADDRESS = /^(?:(\d+)\s*=\s*)?(?:\[([^\]]+)\]|([^\s:=/@[\]]+)):(\d+)$/;
 const EXPECTED = 'host:port without a scheme, such as "127.0.0.1:7001", or id=host:port';
-const fields = someOf({ id: nodeId, host: nonEmpty, port: integer(1, 65_535) });
+const fields = optionalFields({ id: nodeId, host: nonEmpty, port: integer(1, 65_535) });
 
 /** Validates the addresses and sorts them by id. @throws ConfigError naming the field. */
 export function resolveSeeds(given: unknown): SeedAddress[] {
-  return configured(() => {
+  return withConfigErrors(() => {
     const list: unknown = typeof given === "string" ? [given] : given;
     if (!Array.isArray(list)) throw mustBe("nodes", "an address or a list of addresses", given);
     const items = list.flatMap((item: unknown) => (typeof item === "string" ? split(item) : [item]));

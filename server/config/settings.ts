@@ -9,7 +9,7 @@
 import { MAX_SERVER_ID } from "../../consensus/index.js";
 import { MAX_TXN_STEPS } from "../../kvraft/internal.js";
 import {
-  allOf,
+  requiredFields,
   hidden,
   InvalidArgumentError,
   listOf,
@@ -19,7 +19,7 @@ import {
   oneOf,
   portNumber,
   setting,
-  someOf,
+  optionalFields,
   integer,
   boolean,
 } from "../../runtime/index.js";
@@ -86,7 +86,7 @@ function ownIdFrom(text: string): unknown {
 }
 
 const ownId: Check<number> = Object.assign(integer(0, MAX_SERVER_ID), { fromText: ownIdFrom });
-const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: portNumber });
+const address: Check<NodeAddress> = requiredFields({ id: nodeId, host: nonEmpty, port: portNumber });
 const addressList = listOf(address, "{id, host, port}");
 
 function checkNodes(value: unknown, field: string): readonly NodeAddress[] {
@@ -134,7 +134,7 @@ function nodesFrom(text: string): unknown {
   });
 }
 
-const secrets = allOf({ peer: nonEmpty, client: nonEmpty });
+const secrets = requiredFields({ peer: nonEmpty, client: nonEmpty });
 const secret: Check<string | ReturnType<typeof secrets>> = (value, field) =>
   typeof value === "object" ? secrets(value, field) : nonEmpty(value, field);
 
@@ -206,7 +206,7 @@ export const clusterSettings = {
    */
   secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
   /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
-  tls: setting(someOf(tlsSettings), undefined),
+  tls: setting(optionalFields(tlsSettings), undefined),
 };
 
 /** The settings of one node. Times are in milliseconds, sizes in bytes. */
@@ -231,7 +231,7 @@ export const nodeSettings = {
   join: setting(boolean, false, "", "wait to be added to a running cluster; never start a new one"),
   /** The address to listen on, if it differs from the advertised one in `nodes`. */
   bind: setting(
-    someOf({
+    optionalFields({
       /**
        * The host to listen on, such as `::` (all addresses) or `0.0.0.0` (those of IPv4) in a container. Default: the
        * host in `nodes`.
@@ -420,7 +420,7 @@ export const nodeSettings = {
   /** The key/value group that etcd's API serves. Default: the first in `groups`. */
   etcdGroup: setting(nameCheck, undefined, "<name>", "group that etcd's API serves (default: the first)"),
   /** The etcd port's own certificate, and the authority of its clients. Default: those in `tls`. */
-  etcdTls: setting(someOf(etcdTlsSettings), undefined),
+  etcdTls: setting(optionalFields(etcdTlsSettings), undefined),
   /** Lets an etcd client on a port with TLS log in with a password instead of a certificate. It needs a secret. */
   etcdAllowPassword: setting(boolean, false, "", "accept a password instead of a certificate on the etcd port"),
   /** The maximum number of comparisons, or of operations in one branch, of an etcd transaction. Up to 4096. */

@@ -11,14 +11,14 @@ import {
   nearest,
   sourcesOf,
   readText,
-  someOf,
+  optionalFields,
   toCurrentNames,
   withDeprecatedNames,
 } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
 import type { Settings, SettingSource } from "../../runtime/index.js";
 import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
-import { ConfigError, configured } from "./error.js";
+import { ConfigError, withConfigErrors } from "./error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
 import { decodeText, expandHome } from "./typed-files.js";
 
@@ -220,9 +220,8 @@ export function combine(
   const { file = {}, environment = {}, flags = {} } = sources;
   // The file is checked against all settings of a node, because a client may use a node's file. `settings` only says
   // which variables and flags are read.
-  const checkFile = someOf(withDeprecatedNames(nodeSettings));
-  // `configured` turns a validator's error into a ConfigError.
-  const config = configured(() => toCurrentNames(nodeSettings, checkFile(file, /* enclosing field */ "")));
+  const checkFile = optionalFields(withDeprecatedNames(nodeSettings));
+  const config = withConfigErrors(() => toCurrentNames(nodeSettings, checkFile(file, /* enclosing field */ "")));
 
   const fromVariables = parseSource(settings, "variable", ({ variable }) => variableText(variable, environment));
   override(config, fromVariables);
@@ -250,11 +249,11 @@ function parseSource(
     const text = textOf(spellings);
     // A setting without a help text has neither a variable nor a flag.
     if (text === undefined || setting.help === "") continue;
-    given[path] = configured(() => readText(setting, text, path), `${spellings[source]}: `);
+    given[path] = withConfigErrors(() => readText(setting, text, path), `${spellings[source]}: `);
   }
 
   const spellingOf = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
-  return configured(() => toCurrentNames(settings, given, spellingOf));
+  return withConfigErrors(() => toCurrentNames(settings, given, spellingOf));
 }
 
 /** Puts the values of a later source into `config`. */

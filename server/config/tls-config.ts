@@ -117,7 +117,7 @@ function countCertificateStarts(pem: string): number {
  * Checks that a renewed certificate still identifies its holder as node `id`.
  * @throws ConfigError if the other nodes, which have the same authorities, would refuse it
  */
-export function checkStaysNode(id: number, before: TransportTls, next: TransportTls): void {
+export function checkRenewedIdentity(id: number, before: TransportTls, next: TransportTls): void {
   const isSigned = ({ ca, cert }: TransportTls): boolean => leadsTo(certificatesIn(ca), certificatesIn(cert));
   const isNamed = ({ cert, nodeName }: TransportTls): boolean =>
     namesNode(certificatesIn(cert)[0] as X509Certificate, String(id), nodeName);

@@ -1,5 +1,12 @@
 import { NotLeaderError } from "../../raft/internal.js";
-import { Internal, CALL_OPTIONS, refusal, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import {
+  Internal,
+  CALL_OPTIONS,
+  errorBeforeStart,
+  withDeadline,
+  type CallOptions,
+  type Clock,
+} from "../../runtime/index.js";
 import {
   Client,
   invalidOptions,
@@ -35,7 +42,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
    * @throws NotLeaderError if another node is the leader. Its `leader` is that node's id.
    */
   read<T>(query: () => T, options: CallOptions = {}): Promise<T> {
-    const refused = invalidOptions("read", options, CALL_OPTIONS) ?? refusal("read", options);
+    const refused = invalidOptions("read", options, CALL_OPTIONS) ?? errorBeforeStart("read", options);
     if (refused !== undefined) return Promise.reject(refused);
     const over = new AbortController();
     return withDeadline(this.#clock, "read", options, this.#readAfterElection(query, over.signal), (limit) => {

@@ -8,7 +8,7 @@
 //
 // The functions at the end of this file look for the groups' logs beside node.json, and create the directory.
 
-import { crc32, errorOf, Internal, shell, type Disk } from "../../runtime/index.js";
+import { crc32, errorWithCode, Internal, shell, type Disk } from "../../runtime/index.js";
 import {
   diagnosisOf,
   Directory,
@@ -25,7 +25,7 @@ import type { KnownPeer } from "../protocol/admin.js";
 import type { StoredState } from "./member-state.js";
 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
-export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {
+export class WrongDirectoryError extends errorWithCode("WRONG_DIRECTORY") {
   static kvraftName = "WrongDirectoryError";
 }
 

@@ -3,7 +3,7 @@
 // groups, and the moves between them.
 
 import { KvraftError, shell } from "../../runtime/index.js";
-import { groupsOf, ifLost, NotShardedError, targetOf } from "../../shards/internal.js";
+import { groupsOf, lostGroupAdvice, NotShardedError, targetOf } from "../../shards/internal.js";
 import type { ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { overviewOf } from "./member-overview.js";
@@ -87,7 +87,7 @@ function groupFindings(group: ShardGroup, health: Health | KvraftError, home: He
   const groups = home.samples.flatMap(({ status }) => Object.values(status?.groups ?? {}));
   const isHome = groups.some(({ sharding }) => sharding?.name === group.name);
   if (health instanceof KvraftError) {
-    const advice = isHome ? rejoinAdvice(group, home) : `start its nodes; ${ifLost(group.name)}`;
+    const advice = isHome ? rejoinAdvice(group, home) : `start its nodes; ${lostGroupAdvice(group.name)}`;
     return [{ severity: "error", text: `${label}: ${health.message}`, advice }];
   }
   if (isHome) return [];

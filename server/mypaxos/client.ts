@@ -20,7 +20,7 @@ import { connectTo, resolveLimits, silentLogger } from "../../transport/index.js
 import type { Keyring, Logger, TcpEnd, TransportLimits } from "../../transport/index.js";
 import { resolveCluster } from "../config/config.js";
 import { clientKeyring } from "../config/credential-files.js";
-import { configured } from "../config/error.js";
+import { withConfigErrors } from "../config/error.js";
 import { clusterSettings, NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../config/settings.js";
 import { GROUP_SERVICE } from "../group/group.js";
 import { refusalOf, withFailFast } from "../peers/local-end.js";
@@ -92,10 +92,9 @@ export class PaxosClient implements AsyncDisposable {
    * @throws ConfigError naming the field.
    */
   constructor(options: PaxosClientOptions = {}) {
-    // `configured` turns a validator's error into a ConfigError.
-    configured(() => checkSettingNames("PaxosClient", options, OPTIONS));
+    withConfigErrors(() => checkSettingNames("PaxosClient", options, OPTIONS));
     const { sendBufferSize, flushIntervalMs, logger, runtime, limits, ...settings } = options;
-    const sending = configured(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
+    const sending = withConfigErrors(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
 
     this.#runtime = runtime ?? realRuntime();
     this.#logger = logger ?? silentLogger;

@@ -3,7 +3,7 @@
 
 import { mustBe, setting, resolveSettings } from "../../runtime/index.js";
 import { resolveNode, type ResolvedNode } from "../config/config.js";
-import { configured } from "../config/error.js";
+import { withConfigErrors } from "../config/error.js";
 import { nodeSettings, type Given } from "../config/settings.js";
 import { readConfigFile } from "../config/sources.js";
 
@@ -54,9 +54,9 @@ const HEARTBEATS_IN_TIMEOUT = 3;
 export function resolvePaxosConfig(config: string | PaxosConfig): PaxosSettings {
   if (typeof config === "string") {
     const values = readConfigFile(config);
-    return configured(() => resolve(values), `${config}: `);
+    return withConfigErrors(() => resolve(values), `${config}: `);
   }
-  return configured(() => {
+  return withConfigErrors(() => {
     if (typeof config === "object" && config !== null) return resolve(config);
     throw mustBe("config", "the path of a file, or an object", config);
   });

@@ -1,6 +1,6 @@
 // The errors of `PaxosNode` and `PaxosClient`, the API in which a callback receives each committed item.
 
-import { errorOf, KvraftError } from "../../runtime/index.js";
+import { errorWithCode, KvraftError } from "../../runtime/index.js";
 
 /** The node has no such group; the message lists the groups that it has. Nothing was proposed. Code `UNKNOWN_GROUP`. */
 export class UnknownGroupError extends KvraftError {
@@ -52,6 +52,6 @@ export class ClientClosedError extends KvraftError {
  * The callback of a group threw, or returned an invalid result. This error is the `cause` of the StateMachineError that
  * stops the group on this node, and its own `cause` is what the callback threw. Code `CALLBACK_FAILED`.
  */
-export class CallbackError extends errorOf("CALLBACK_FAILED") {
+export class CallbackError extends errorWithCode("CALLBACK_FAILED") {
   static kvraftName = "CallbackError";
 }

@@ -1,6 +1,6 @@
-import { errorOf } from "../../runtime/index.js";
+import { errorWithCode } from "../../runtime/index.js";
 
 /** No node of the cluster could be reached, or there is no leader. Code `UNAVAILABLE`. */
-export class UnavailableError extends errorOf("UNAVAILABLE") {
+export class UnavailableError extends errorWithCode("UNAVAILABLE") {
   static kvraftName = "UnavailableError";
 }

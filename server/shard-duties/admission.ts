@@ -10,7 +10,7 @@ import { SINCE, supports, VersionError } from "../../service/internal.js";
 import {
   GroupInUseError,
   groupsOf,
-  ifLost,
+  lostGroupAdvice,
   type GroupReport,
   type ShardGroup,
   type ShardMapState,
@@ -178,7 +178,7 @@ function checkShards(state: ShardMapState, given: ShardGroup, report: GroupRepor
   if (missing === undefined) return;
   const what = `the name "${given.name}" belongs to the group with shard ${missing}`;
   throw new GroupInUseError(
-    `${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name; ${ifLost(given.name)}`,
+    `${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name; ${lostGroupAdvice(given.name)}`,
   );
 }
 

@@ -4,7 +4,7 @@
 
 import { Internal, withDeadline } from "../../runtime/index.js";
 import { StoppedError, supports } from "../../service/internal.js";
-import { ifLost, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
+import { lostGroupAdvice, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
 import { Discovery } from "../client/discovery.js";
 import type { LinkOptions } from "../client/link.js";
@@ -67,7 +67,9 @@ export class GroupConnection {
   ends(hasJoined = false): GroupEnds {
     // If the group's identity is given, the router's usual remedy of restarting the client would not help.
     const advice =
-      this.group.clusterIdentity === undefined ? undefined : `${WRONG_CLUSTER_ADVICE}; ${ifLost(this.group.name)}`;
+      this.group.clusterIdentity === undefined
+        ? undefined
+        : `${WRONG_CLUSTER_ADVICE}; ${lostGroupAdvice(this.group.name)}`;
     const router = new Router(this.discovery, this.#options.runtime.clock, advice);
     const servers = router.servers(this.group.group ?? DEFAULT_GROUP, () => this.#fatalError(hasJoined));
 

@@ -3,7 +3,7 @@
 // `shards.status` returns it. The rates of reads and writes come from the difference between the rounds. A shard's
 // `owner` is the group that the map assigns it to.
 
-import { countedBy, ifLost, isHalfAbandoned, targetOf } from "../../shards/internal.js";
+import { countedBy, lostGroupAdvice, isHalfAbandoned, targetOf } from "../../shards/internal.js";
 import type { GroupSample, Placement, ShardMapState, ShardReport } from "../../shards/internal.js";
 
 /** Sizes and rates. Each is null if the group has not replied, and the rates are also null if `sampleMs` is 0. */
@@ -150,7 +150,7 @@ function withAdvice(state: ShardMapState, name: string, error: string | null): s
   if (isHalfAbandoned(state, name)) {
     return `it is being abandoned; if that command has ended, repeat "kvraft shards leave ${name} --abandon", with --from if it had that`;
   }
-  return error === null ? null : `${error}; ${ifLost(name)}`;
+  return error === null ? null : `${error}; ${lostGroupAdvice(name)}`;
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);

@@ -16,7 +16,7 @@ import {
   writeAll,
 } from "../../storage/index.js";
 import { FILE, makeDirectory, read, type StoredContent } from "../identity/identity-file.js";
-import { errorOfFailed } from "../store-node.js";
+import { failedStoreError } from "../store-node.js";
 
 /** The owner publishes this to the other processes, in a file that only its user can read. */
 export interface Announcement extends OwnerFacts {
@@ -93,7 +93,7 @@ export class SharedDirectory {
     if (stored?.incarnation === opened) return undefined;
 
     const cause = new FilesGoneError(join(this.path, FILE), "put the directory back, or open the store again");
-    return errorOfFailed(cause);
+    return failedStoreError(cause);
   }
 
   /**

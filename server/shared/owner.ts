@@ -20,7 +20,7 @@ import { localEnd } from "../peers/local-end.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { NEARLY_FULL } from "../protocol/status.js";
 import { makeNode } from "../start.js";
-import { errorOfFailed, memberError, untilFailed } from "../store-node.js";
+import { failedStoreError, memberError, untilFailed } from "../store-node.js";
 import { withDirectReads } from "./direct-reads.js";
 import type { Announcement, OwnerFacts } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
@@ -61,7 +61,7 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     const ledger = new LeaseLedger(sharing.directory.path, runtime);
     undo.push(() => ledger.close());
     const node = await nodeOf(sharing);
-    node.on("error", (failure) => endLink(errorOfFailed(failure)));
+    node.on("error", (failure) => endLink(failedStoreError(failure)));
 
     // Load the store, and report the progress to the waiting processes. The node can tell its progress only once it
     // has opened its files.
@@ -148,7 +148,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
 
   await poll(runtime.clock, { intervalMs: 1, signal }, () => {
     const failure = group.failure ?? group.suspension.cause;
-    if (failure !== null) throw errorOfFailed(failure);
+    if (failure !== null) throw failedStoreError(failure);
     if (!group.raft.getState().isLeader) return false;
     // After an expected error, such as a lost leadership, the poll tries again.
     return begin().catch(ignoreExpected);

@@ -30,7 +30,7 @@ import {
 } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { stillLoading } from "../protocol/loading.js";
-import { errorOfFailed } from "../store-node.js";
+import { failedStoreError } from "../store-node.js";
 import { joinOwner } from "./guest.js";
 import { hasCallsInFlight, isOwnersLink, OWNER_SERVICE, type Link, type OwnerStatus, type Sharing } from "./link.js";
 import { readLoading } from "./loading-file.js";
@@ -209,7 +209,7 @@ export class Participant {
     // If the owner has noticed the loss, it gives that as its reason.
     const [_status, _server, _leader, reason] = reply as unknown[];
     const reported = parseFilesGone(String(reason));
-    if (reported !== undefined) return Promise.reject(errorOfFailed(reported));
+    if (reported !== undefined) return Promise.reject(failedStoreError(reported));
 
     // Otherwise look at the directory from here.
     return this.sharing.directory.goneError().then(

@@ -8,7 +8,7 @@
 
 import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { errorOf, Internal, KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { errorWithCode, Internal, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
 import { quote, type Logger } from "../../transport/index.js";
 import { AuditLog } from "../audit/audit-log.js";
@@ -17,7 +17,7 @@ import { adviceFor, adviceForLease } from "./grant-advice.js";
 import type { UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
-export class BusyError extends errorOf("BUSY") {
+export class BusyError extends errorWithCode("BUSY") {
   static kvraftName = "BusyError";
 }
 

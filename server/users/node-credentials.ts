@@ -14,8 +14,8 @@ import { formatTimeOfDay, type Clock } from "../../runtime/index.js";
 import { certificatesIn, Keyring, oneLine, type Logger, type TransportTls } from "../../transport/index.js";
 import { resolveKeys, type ResolvedNode } from "../config/config.js";
 import { credentialsIn, filesOf, FileWatch, type CredentialSettings } from "../config/credential-files.js";
-import { ConfigError, configured } from "../config/error.js";
-import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, loadTls } from "../config/tls-config.js";
+import { ConfigError, withConfigErrors } from "../config/error.js";
+import { checkRenewal, checkSeparate, checkRenewedIdentity, etcdTlsOf, loadTls } from "../config/tls-config.js";
 import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-config.js";
 
 const DAY_MS = 86_400_000;
@@ -86,8 +86,7 @@ export class NodeCredentials {
     if (keys.tls !== undefined) this.#checkNative(keys.tls);
     if (etcdTls !== undefined) checkRenewal("etcdTls", this.etcdKeyring.tls, etcdTls);
 
-    // `configured` turns an error about a setting into a ConfigError.
-    configured(() => this.keyring.update(keys));
+    withConfigErrors(() => this.keyring.update(keys));
     if (etcdTls !== undefined) this.etcdKeyring.update({ tls: etcdTls });
     if (!isDeepStrictEqual(settings, this.#settings)) this.#adoptAndWatch(settings);
   }
@@ -155,7 +154,7 @@ export class NodeCredentials {
     if (before === undefined) return;
     checkRenewal("tls", before, next);
     // The peers must still accept the new certificate as this node's.
-    checkStaysNode(this.#config.myid, before, next);
+    checkRenewedIdentity(this.#config.myid, before, next);
   }
 
   #renewNative(next: ResolvedTls): void {

@@ -24,7 +24,7 @@ import {
   Internal,
   InvalidArgumentError,
   realClockOf,
-  refusal,
+  errorBeforeStart,
   rejectAtCaller,
   watchDeadline,
   withDeadline,
@@ -244,7 +244,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     if (this.#forwarder?.isAnswering(options.key) === true) return false;
     if (options.claim !== undefined) return false;
     if (this.#barrier !== undefined && !this.#barrier.isOpen) return false;
-    return refusal("query", options) === undefined;
+    return errorBeforeStart("query", options) === undefined;
   }
 
   // The deprecated aliases must not call their replacements: a subclass's own `query` or `track` may call the alias.
@@ -293,7 +293,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * If the servers miss that message, the sessions expire eventually.
    */
   close(options: CallOptions = {}): Promise<void> {
-    const refused = invalidOptions("close", options, CALL_OPTIONS) ?? refusal("close", options);
+    const refused = invalidOptions("close", options, CALL_OPTIONS) ?? errorBeforeStart("close", options);
     if (refused) return Promise.reject(refused);
     this.#closing ??= this.#finishAndClose();
     return withDeadline(this.#clock, "close", options, this.#closing);
@@ -332,9 +332,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
     if (invalid) return Promise.reject(invalid);
 
-    // `refusal` returns an error if the call's timeout or signal is invalid, or has already run out.
+    // `errorBeforeStart` returns an error if the call's timeout or signal is invalid, or has already run out.
     const { name = "the call" } = options;
-    const refused = this.#accepts(options) ? refusal(name, options) : new ClosedError();
+    const refused = this.#accepts(options) ? errorBeforeStart(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
 
     // Code inside a simulation must not reach a real service. For such a caller, `refuseSimulated` makes the simulation

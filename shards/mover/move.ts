@@ -13,7 +13,7 @@
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
-import { ifLost, MoveBlockedError } from "../errors.js";
+import { lostGroupAdvice, MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
 import { Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
@@ -92,7 +92,7 @@ function pauseAfterDisputes(count: number): number {
 class Cancellation extends Error {}
 
 export function describeSilence({ name, servers }: ShardGroup): string {
-  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes; ${ifLost(name)}`;
+  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes; ${lostGroupAdvice(name)}`;
 }
 
 /** Returns whether a live move that can still be cancelled leads to a group that should no longer get the shard. */
@@ -348,7 +348,7 @@ export class Move {
 
   #missing({ name, servers }: ShardGroup): MoveBlockedError {
     const what = `group ${name} at ${servers.join(",")} does not have shard ${this.#placement.shard}`;
-    return new MoveBlockedError(`${what}; check its addresses and its data directories; ${ifLost(name)}`);
+    return new MoveBlockedError(`${what}; check its addresses and its data directories; ${lostGroupAdvice(name)}`);
   }
 
   #report(group: ShardGroup): Promise<GroupReport> {

@@ -1,6 +1,6 @@
 // The fault model of the simulated network: a link's latency, loss and duplication, and what they do to one message.
 
-import { InvalidArgumentError, mustBe, number, positive, someOf } from "../../runtime/index.js";
+import { InvalidArgumentError, mustBe, number, positive, optionalFields } from "../../runtime/index.js";
 
 /**
  * The conditions of a link. Rates are probabilities from 0 to 1. Times are in ms and are sampled uniformly from their
@@ -47,7 +47,7 @@ function checkRange(value: unknown, field: string): readonly [min: number, max: 
 
 const checkRate = number(0, 1);
 
-const checkFields = someOf({
+const checkFields = optionalFields({
   delayMs: checkRange,
   loss: checkRate,
   slow: checkRate,

@@ -2,10 +2,10 @@
 // reads it. To keep a record small, events are stored as columns, and each string is stored once: a "text" in an event
 // is an index into `texts`. Begin with `RunRecord`.
 
-import { errorOf } from "../../runtime/index.js";
+import { errorWithCode } from "../../runtime/index.js";
 
 /** Thrown if a recorded run cannot be read. Code `BAD_RECORD`. */
-export class RecordError extends errorOf("BAD_RECORD") {
+export class RecordError extends errorWithCode("BAD_RECORD") {
   static kvraftName = "RecordError";
 }
 

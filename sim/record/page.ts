@@ -2,11 +2,11 @@
 
 import { readFileSync } from "node:fs";
 
-import { errorOf } from "../../runtime/index.js";
+import { errorWithCode } from "../../runtime/index.js";
 import type { RunRecord } from "./format.js";
 
 /** Thrown if the inspector page has not been built. Code `NO_INSPECTOR`. */
-export class InspectorMissingError extends errorOf("NO_INSPECTOR") {
+export class InspectorMissingError extends errorWithCode("NO_INSPECTOR") {
   static kvraftName = "InspectorMissingError";
 }
 

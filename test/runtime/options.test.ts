@@ -6,7 +6,13 @@ import { Known } from "../../kvraft/client/arguments.js";
 import { startKVServer } from "../../kvraft/index.js";
 import { Network } from "../../labrpc/index.js";
 import { Persister } from "../../raft/index.js";
-import { CALL_OPTIONS, checkOptions, checkSettingNames, InvalidArgumentError, refusal } from "../../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  checkSettingNames,
+  InvalidArgumentError,
+  errorBeforeStart,
+} from "../../runtime/index.js";
 import { openStore, PaxosNode } from "../../server/index.js";
 import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
@@ -144,7 +150,9 @@ test("an RPC refuses a timeout, which it would ignore", async () => {
 });
 
 test("a controller in place of its signal is refused", () => {
-  expect(refusal("put", { signal: new AbortController() as never })?.message).toContain("must be an AbortSignal");
+  expect(errorBeforeStart("put", { signal: new AbortController() as never })?.message).toContain(
+    "must be an AbortSignal",
+  );
 });
 
 test("a simulated process can be spread into the options of a server", () =>

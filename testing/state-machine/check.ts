@@ -9,7 +9,14 @@
 
 import { stripVTControlCharacters } from "node:util";
 
-import { checkIsOptions, integer, InvalidArgumentError, mustBe, refusal, someOf } from "../../runtime/index.js";
+import {
+  checkIsOptions,
+  integer,
+  InvalidArgumentError,
+  mustBe,
+  errorBeforeStart,
+  optionalFields,
+} from "../../runtime/index.js";
 import type { Random } from "../../runtime/index.js";
 import { FIRST_RULES, needsUniqueIndexes, NO_LIMITS, type StateMachine } from "../../service/internal.js";
 import { ddmin, simulate } from "../../sim/internal.js";
@@ -85,8 +92,8 @@ const OPTION_CHECKS = {
  */
 export async function checkStateMachine(options: CheckStateMachineOptions): Promise<void> {
   checkIsOptions("checkStateMachine", options, Object.keys(OPTION_CHECKS));
-  // `someOf` checks only the options that are present, so the two required ones are checked again.
-  const given = someOf(OPTION_CHECKS)(options, "");
+  // `optionalFields` checks only the options that are present, so the two required ones are checked again.
+  const given = optionalFields(OPTION_CHECKS)(options, "");
   checkFunction(given.machine, "machine");
   checkFunction(given.command, "command");
   const { firstSeed, seeds } = seedRangeOf("checkStateMachine", given, process.env, DEFAULT_SEEDS);
@@ -94,8 +101,8 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
   const make = options.machine as () => Machine;
   const queries: QueryTally = { hasWorked: false };
   const tryOut = (steps: Step[], seed: number): Promise<Finding | undefined> => {
-    // `refusal` returns an AbortError if the signal has aborted.
-    const abortError = refusal("checkStateMachine", given);
+    // `errorBeforeStart` returns an AbortError if the signal has aborted.
+    const abortError = errorBeforeStart("checkStateMachine", given);
     return abortError === undefined ? findFault(make, steps, seed, queries) : Promise.reject(abortError);
   };
 

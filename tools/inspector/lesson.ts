@@ -3,7 +3,7 @@
 // pauses.
 
 import {
-  allOf,
+  requiredFields,
   boolean,
   InvalidArgumentError,
   listOf,
@@ -127,8 +127,8 @@ const checkSettings: Check<EngineSettings> = (value, field) => {
   return value;
 };
 
-// `allOf` takes the checks of the required fields, and then those of the optional ones.
-const checkStep = allOf({ when: nonEmpty, caption: nonEmpty }, { question: nonEmpty, answer: nonEmpty });
+// `requiredFields` takes the checks of the required fields, and then those of the optional ones.
+const checkStep = requiredFields({ when: nonEmpty, caption: nonEmpty }, { question: nonEmpty, answer: nonEmpty });
 
 const HEADINGS = { title: nonEmpty, summary: nonEmpty };
 const STEPS = { steps: listOf(checkStep, "steps") };
@@ -141,10 +141,10 @@ const OPTIONAL = {
   settings: checkSettings,
 };
 
-const checkLessonFields = allOf({ ...HEADINGS, ...REQUIRED, ...STEPS }, OPTIONAL);
+const checkLessonFields = requiredFields({ ...HEADINGS, ...REQUIRED, ...STEPS }, OPTIONAL);
 
 /** Checks the fields of a lesson whose texts may be missing. */
-export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, ...STEPS, ...OPTIONAL });
+export const checkScenario: Check<Scenario> = requiredFields(REQUIRED, { ...HEADINGS, ...STEPS, ...OPTIONAL });
 
 /** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
 export function checkLesson(value: unknown): Lesson {

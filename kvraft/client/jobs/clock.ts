@@ -18,10 +18,10 @@
 //
 // A suspend that the runtime reports is no jump: the monotonic clock has stood still, so all offsets move with it.
 
-import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
+import { errorWithCode, Internal, type Runtime } from "../../../runtime/index.js";
 
 /** Passed to `onError` of a job that has seen a wrong wall clock. The job keeps running. Code `CLOCK_SKEW`. */
-export class ClockSkewError extends errorOf("CLOCK_SKEW") {
+export class ClockSkewError extends errorWithCode("CLOCK_SKEW") {
   static kvraftName = "ClockSkewError";
 }
 

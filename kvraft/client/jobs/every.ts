@@ -10,7 +10,7 @@
 //   5. Run the job's function, and record the period as done.
 
 import { Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
-import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
+import { alarmIn, errorBeforeStart, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
 import { bindMethods } from "../leases/bind-methods.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
@@ -150,7 +150,7 @@ export class JobRunner implements Job {
   async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
     const options = closeOptionsOf(passed, surplus) ?? {};
     // Do not begin to close if the options are invalid, the timeout is 0, or the signal has already aborted.
-    const optionsError = refusal("close", options);
+    const optionsError = errorBeforeStart("close", options);
     if (optionsError) throw optionsError;
 
     const { clock } = this.#store.runtime;

@@ -1,7 +1,7 @@
 // The set of leases that one Clerk keeps alive, including those of its locks. The Clerk uses it to release them all
 // when it closes, and to tell them when the machine resumes from a suspend.
 
-import { Internal, realClockOf, refusal, watchDeadline } from "../../../runtime/index.js";
+import { Internal, realClockOf, errorBeforeStart, watchDeadline } from "../../../runtime/index.js";
 import type { CallOptions, Clock, Runtime, TimerHandle } from "../../../runtime/index.js";
 
 /** No timer fires when a system resumes, so a clerk with leases checks for a suspend at this interval. */
@@ -11,7 +11,7 @@ const MAX_DRAIN_MS = 1000;
 
 /** False if the timeout is 0, the signal has aborted, or one of the two is invalid. */
 function allowsWait(options: CallOptions): boolean {
-  return refusal("close", options) === undefined;
+  return errorBeforeStart("close", options) === undefined;
 }
 
 export interface RenewedLease {

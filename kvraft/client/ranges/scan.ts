@@ -1,7 +1,7 @@
 // `Clerk.scan`. A sharded store assigns keys to shards by their folder (the text before the first "/"). A scan of
 // several folders is a k-way merge of one scan per shard, each at its own revision.
 
-import { abortingOnReturn, Internal, refusal, visibleJson, type CallOptions } from "../../../runtime/index.js";
+import { abortingOnReturn, Internal, errorBeforeStart, visibleJson, type CallOptions } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
 import type { TimedKeyValue } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
@@ -31,8 +31,9 @@ async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, option
   try {
     for await (const rows of pages) {
       for (const row of rows) {
-        // An abort takes effect within a page too. For an aborted signal, `refusal` always returns the error to throw.
-        if (options.signal?.aborted === true) throw refusal("scan", options) as Error;
+        // An abort takes effect within a page too. For an aborted signal, `errorBeforeStart` always returns the error
+        // to throw.
+        if (options.signal?.aborted === true) throw errorBeforeStart("scan", options) as Error;
 
         [lastKey] = row;
         count++;

@@ -71,7 +71,7 @@ test("the store has etcd's keys at every revision from the compaction on, and th
     expect([store.revision, history.oldest]).toEqual([model.revision, model.compacted + 1]);
     expect(keysOf(store)).toEqual(model.states.at(-1));
     store.onRules(4);
-    expect([store.bytes, store.heapBytes]).toEqual([database.state.bytes, database.state.heapBytes]);
+    expect([store.bytes, store.heapBytes]).toEqual([database.liveMemory.bytes, database.liveMemory.heapBytes]);
     for (const key of KEYS) {
       const past = model.states
         .map((_, at) => history.itemAt(key, at, (each) => items.get(each)))

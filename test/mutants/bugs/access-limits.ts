@@ -8,8 +8,8 @@ export const accessLimitMutants: readonly Mutant[] = [
     edits: [
       [
         "runtime/encoding/decode.ts",
-        'import { errorOf } from "../errors.js";\n',
-        'import { errorOf } from "../errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
+        'import { errorWithCode } from "../errors.js";\n',
+        'import { errorWithCode } from "../errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
       ],
       [
         "runtime/encoding/decode.ts",
@@ -25,8 +25,8 @@ export const accessLimitMutants: readonly Mutant[] = [
     edits: [
       [
         "runtime/encoding/decode.ts",
-        'import { errorOf } from "../errors.js";\n',
-        'import { errorOf } from "../errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
+        'import { errorWithCode } from "../errors.js";\n',
+        'import { errorWithCode } from "../errors.js";\nimport { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\nconst scratch = Buffer.alloc(4096);\n',
       ],
       [
         "runtime/encoding/decode.ts",

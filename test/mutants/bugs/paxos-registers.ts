@@ -167,7 +167,7 @@ export const registerMutants: readonly Mutant[] = [
     edits: [
       [
         SERVICE,
-        "const aBallot = allOf({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer(1) });",
+        "const aBallot = requiredFields({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer(1) });",
         "const aBallot = something as Check<Ballot>;",
       ],
       [SERVICE, "import { checkKey,", 'import type { Ballot } from "./ballot.js";\nimport { checkKey,'],

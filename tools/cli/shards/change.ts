@@ -4,7 +4,7 @@
 import { boolean, KvraftError, nonEmpty, setting, visible } from "../../../runtime/index.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
 import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
-import { groupsOf, ifLost, LEAVE_GRACE_MS } from "../../../shards/internal.js";
+import { groupsOf, lostGroupAdvice, LEAVE_GRACE_MS } from "../../../shards/internal.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import type { ClientContext, CommandResult } from "../options.js";
@@ -150,7 +150,7 @@ export function describeMoves(moves: readonly Move[]): string {
   const silent = new Set(moves.flatMap(({ from, bytes: size }) => (size === null ? (from ?? []) : [])));
   const notes = Array.from(
     silent,
-    (name) => `group ${name} did not reply; its shards can move only while it does; ${ifLost(name)}`,
+    (name) => `group ${name} did not reply; its shards can move only while it does; ${lostGroupAdvice(name)}`,
   );
   return [table([["from", "to", "shards", "keys", "size", "largest"], ...rows]), ...notes].join("\n");
 }

@@ -4,7 +4,7 @@ import { readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, dirname, join, relative, resolve } from "node:path";
 
-import { errorOf, InvalidArgumentError } from "../../../runtime/index.js";
+import { errorWithCode, InvalidArgumentError } from "../../../runtime/index.js";
 import { countingWork, type Rewriter } from "./count-work.js";
 import type { CompiledFile, Program } from "./program.js";
 
@@ -12,7 +12,7 @@ import type { CompiledFile, Program } from "./program.js";
 const MAX_PROBLEMS = 10;
 
 /** A file cannot be read as TypeScript; the message gives the lines. Code `SYNTAX`. */
-export class CompileError extends errorOf("SYNTAX") {
+export class CompileError extends errorWithCode("SYNTAX") {
   static kvraftName = "CompileError";
 }
 

@@ -1,12 +1,12 @@
 // Tells the lab tester which file and exports each part (such as 2A) needs from a student, and turns those exports into
 // the subject, the implementation under test.
 
-import { errorOf } from "../../../runtime/index.js";
+import { errorWithCode } from "../../../runtime/index.js";
 import type { Part } from "../test.js";
 import { LAB_SIZES, type Solutions, type Subject } from "../subjects.js";
 
 /** The file lacks a function that the tests call. Code `NO_SUBJECT`. */
-class SubjectError extends errorOf("NO_SUBJECT") {
+class SubjectError extends errorWithCode("NO_SUBJECT") {
   static kvraftName = "SubjectError";
 }
 

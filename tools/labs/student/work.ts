@@ -5,10 +5,10 @@
 // price too. A run has one budget for each event of the simulation and one for the whole test. Promises that feed
 // promises all settle within one event, so they count like a loop. Once a budget is spent, each further `spend` throws,
 // which no `catch` can outlast.
-import { errorOf } from "../../../runtime/index.js";
+import { errorWithCode } from "../../../runtime/index.js";
 
 /** The student's code has exceeded a limit on work. The stack names its line. Code `ENDLESS`. */
-class EndlessError extends errorOf("ENDLESS") {
+class EndlessError extends errorWithCode("ENDLESS") {
   static kvraftName = "EndlessError";
 }
 

@@ -1,6 +1,14 @@
 // The format of a fleet's plan. It lists the stores, their programs, and the operator's steps with their faults.
 
-import { allOf, boolean, integer, InvalidArgumentError, listOf, nonEmpty, oneOf } from "../../../runtime/index.js";
+import {
+  requiredFields,
+  boolean,
+  integer,
+  InvalidArgumentError,
+  listOf,
+  nonEmpty,
+  oneOf,
+} from "../../../runtime/index.js";
 import {
   clockPlan,
   describeClocks,
@@ -27,14 +35,14 @@ export const FAULT_SERVERS = 4;
  */
 export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
 
-const cluster = allOf({
+const cluster = requiredFields({
   size: integer(1, 5),
   /** If true, the nodes are held at cluster version 2, that of release 0.2.0, until an `upgrade` step. */
   isHeld: boolean,
 });
 export type ClusterPlan = Of<typeof cluster>;
 
-const program = allOf({
+const program = requiredFields({
   api: oneOf(["clerk", "etcd"]),
   /** The addresses with which the program starts: of one member, of all, or of all and of a former member. */
   addresses: oneOf(["one", "all", "outdated"]),
@@ -43,7 +51,7 @@ const program = allOf({
 });
 export type ProgramPlan = Of<typeof program>;
 
-const store = allOf({
+const store = requiredFields({
   /** The cluster to which programs connect. In a sharded store it holds the map. */
   home: cluster,
   /** The number of shards, or 0 for a plain store. */
@@ -56,7 +64,7 @@ const store = allOf({
 });
 export type StorePlan = Of<typeof store>;
 
-const step = allOf({
+const step = requiredFields({
   kind: oneOf(STEP_KINDS),
   /**
    * Seeds the step's choices, such as the cluster and the member. So they do not depend on the other steps' random
@@ -72,7 +80,7 @@ const step = allOf({
 });
 export type StepPlan = Of<typeof step>;
 
-const fleetPlan = allOf(
+const fleetPlan = requiredFields(
   {
     seed: integer(),
     engine: oneOf(ENGINE_NAMES),

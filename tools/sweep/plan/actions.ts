@@ -1,7 +1,15 @@
 // The format of a user's actions on a simulated run, as in the live demo. An action with its time is an intervention,
 // which the plan stores for replay. `seq` numbers the run's events.
 
-import { allOf, InvalidArgumentError, mustBe, oneOf, integer, boolean, type Check } from "../../../runtime/index.js";
+import {
+  requiredFields,
+  InvalidArgumentError,
+  mustBe,
+  oneOf,
+  integer,
+  boolean,
+  type Check,
+} from "../../../runtime/index.js";
 import { arrows } from "./faults.js";
 import { kinds, links, ms, server, text, type Of } from "./shape.js";
 
@@ -57,7 +65,7 @@ export type Action = Of<typeof action>;
 export type ClusterAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
 
 /** An action and its time, given as the `seq` of an event of the same run. */
-export const intervention = allOf({ seq: integer(), action });
+export const intervention = requiredFields({ seq: integer(), action });
 export type Intervention = Of<typeof intervention>;
 export type ClusterIntervention = Intervention & { readonly action: ClusterAction };
 

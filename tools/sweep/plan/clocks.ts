@@ -2,7 +2,7 @@
 // injects the faults, and workload/clock-check.ts runs the checks.
 
 import {
-  allOf,
+  requiredFields,
   boolean,
   forkRandom,
   integer,
@@ -25,13 +25,13 @@ export const CLOCK_FOLDER = "deadlines";
 const errorMs = integer(-MAX_CLOCK_ERROR_MS, MAX_CLOCK_ERROR_MS);
 
 /** A fault among the run's other faults: a wrong wall clock, or without `errorMs` a suspend. */
-const clockFault = allOf({ atMs: ms, forMs: ms, hitsAll: boolean }, { errorMs });
+const clockFault = requiredFields({ atMs: ms, forMs: ms, hitsAll: boolean }, { errorMs });
 export type ClockFault = Of<typeof clockFault>;
 
 /**
  * A check after the run's faults have ended: wall clocks are wrong for a while, and then all machines stop for `gapMs`.
  */
-const clockCheck = allOf({
+const clockCheck = requiredFields({
   errorMs,
   hitsAll: boolean,
   /** Whether the nodes start with the wrong clocks. Otherwise those are set while the nodes run. */
@@ -41,7 +41,7 @@ const clockCheck = allOf({
 });
 export type ClockCheck = Of<typeof clockCheck>;
 
-export const clockPlan = allOf({
+export const clockPlan = requiredFields({
   /** The machine that is hit unless `hitsAll` is set, modulo the number of machines. */
   machine: integer(),
   faults: listOf(clockFault, "clock faults"),

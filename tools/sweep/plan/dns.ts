@@ -1,14 +1,14 @@
 // The DNS of simulated nodes: its format in a plan, and its generation from a seed. In a plan without it, hosts are
 // reached without a lookup, as by their IP addresses.
 
-import { allOf, boolean, forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
+import { requiredFields, boolean, forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
 import { MOST_MS, ms, type Of } from "./shape.js";
 
 /** While it lasts, every lookup takes `delayMs`, and then fails or succeeds. */
-const outage = allOf({ atMs: ms, forMs: ms, delayMs: ms, fails: boolean });
+const outage = requiredFields({ atMs: ms, forMs: ms, delayMs: ms, fails: boolean });
 
-export const dnsPlan = allOf(
+export const dnsPlan = requiredFields(
   {
     /** An ordinary lookup takes up to this long. */
     lookupMs: ms,

@@ -1,7 +1,7 @@
 // The operations of the ordinary clients: their format in a plan, and their generation from a seed. workload/load.ts
 // runs them, and records the history that is checked for linearizability.
 
-import { allOf, forkRandom, listOf, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
+import { requiredFields, forkRandom, listOf, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
 import type { HistoryFunction } from "../../../sim/internal.js";
 import { chance, pick } from "./random.js";
 import { ms, text, type Of } from "./shape.js";
@@ -39,7 +39,7 @@ export const HISTORY_NAMES: Readonly<Record<OperationKind, HistoryFunction>> = {
   close: "read",
 };
 
-const operation = allOf(
+const operation = requiredFields(
   {
     kind: operationKind,
     key: text,
@@ -70,7 +70,7 @@ const operation = allOf(
 export type Operation = Of<typeof operation>;
 
 /** The operations that one client runs in sequence. */
-export const clientPlan = allOf(
+export const clientPlan = requiredFields(
   { operations: listOf(operation, "operations") },
   {
     /** The client begins no operation after this time. Default: it runs all of them. */

@@ -1,6 +1,6 @@
 // Membership changes: their format in a plan, and their generation from a seed.
 
-import { allOf, boolean, forkRandom, integer, listOf, type Random } from "../../../runtime/index.js";
+import { requiredFields, boolean, forkRandom, integer, listOf, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
 import { kinds, MOST_SERVERS, ms, server, serverOrAny, type Of } from "./shape.js";
 
@@ -22,7 +22,7 @@ const change = kinds("type", {
 });
 export type MemberChange = Of<typeof change>;
 
-export const membersPlan = allOf(
+export const membersPlan = requiredFields(
   {
     /** This many servers, from 0 on, begin the cluster. The others start empty and wait to be added. */
     first: integer(1, MOST_SERVERS),

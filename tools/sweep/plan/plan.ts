@@ -1,11 +1,19 @@
 // The format of a plan: the JSON description of one simulated run, with its servers, clients and faults. Each constant
-// validates one part, and the types are derived from the validators. `allOf(required, optional)` validates an object
-// with these fields. Begin with `plan`, further down.
+// validates one part, and the types are derived from the validators. `requiredFields(required, optional)` validates an
+// object with these fields. Begin with `plan`, further down.
 //
 // A run has a chaos phase, in which faults strike. Then a majority, the `core`, is healed and must finish all work. Its
 // servers are either bare key/value servers, or whole nodes, as `kvraft serve` runs them.
 
-import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } from "../../../runtime/index.js";
+import {
+  requiredFields,
+  InvalidArgumentError,
+  listOf,
+  mustBe,
+  number,
+  oneOf,
+  positive,
+} from "../../../runtime/index.js";
 import { integer, boolean, nonEmpty, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
 import { checkOperation, intervention } from "./actions.js";
@@ -33,9 +41,9 @@ const settings: Check<Partial<ReplicaConfig>> = (value, field) => {
   return value;
 };
 
-const stateLimits = allOf({ valueBytes: integer(1), stateBytes: integer(1), keys: integer(1) });
+const stateLimits = requiredFields({ valueBytes: integer(1), stateBytes: integer(1), keys: integer(1) });
 
-const kv = allOf(
+const kv = requiredFields(
   {
     /** -1: never snapshot. */
     maxRaftState: integer(-1),
@@ -69,12 +77,12 @@ const kv = allOf(
 );
 
 const { segmentBytes, recordBytes, diskFullRetryMs } = storageLimits;
-const storage = allOf({ segmentBytes, recordBytes, diskFullRetryMs });
+const storage = requiredFields({ segmentBytes, recordBytes, diskFullRetryMs });
 
 /** Bandwidth. 1 Mbit/s is 125 bytes a millisecond. */
 const bytesPerMs = positive();
 
-export const disk = allOf(
+export const disk = requiredFields(
   {
     writeMs: range,
     syncMs: range,
@@ -93,7 +101,7 @@ export const disk = allOf(
 export type DiskPlan = Of<typeof disk>;
 
 /** The network conditions: see `LinkConditions`. */
-export const network = allOf(
+export const network = requiredFields(
   {
     delayMs: range,
     loss: rate,
@@ -110,15 +118,15 @@ export const network = allOf(
 );
 
 /** A distant server: every message to or from it, including those of clients, is delayed by `delayMs`. */
-const farServer = allOf({ server, delayMs: ms }, { bytesPerMs });
+const farServer = requiredFields({ server, delayMs: ms }, { bytesPerMs });
 
 /** The server starts an election at this time, regardless of its randomized timeout; a leader does not. */
-const electionTimeout = allOf({ server, atMs: ms });
+const electionTimeout = requiredFields({ server, atMs: ms });
 
 /** The server is pinned to cluster version 1 until this time. Then it restarts and supports the newest version. */
-const upgrade = allOf({ server, atMs: ms });
+const upgrade = requiredFields({ server, atMs: ms });
 
-const processor = allOf({
+const processor = requiredFields({
   /** Bytes that a server encodes, decodes or copies in a millisecond. */
   bytesPerMs,
   /** Time that it takes to apply an entry, beside that for its bytes. */
@@ -132,11 +140,14 @@ export const FATES = ["dead", "cut", "deaf", "mute"] as const;
 const fate = oneOf(FATES);
 export type Fate = Of<typeof fate>;
 
-const core = allOf({ servers: listOf(server, "servers"), others: listOf(allOf({ server, fate }), "servers") });
+const core = requiredFields({
+  servers: listOf(server, "servers"),
+  others: listOf(requiredFields({ server, fate }), "servers"),
+});
 export type CorePlan = Of<typeof core>;
 
 /** Each optional limit is an invariant that holds only in some scenarios, and is checked if it is set. */
-const limits = allOf(
+const limits = requiredFields(
   {
     /**
      * All operations must finish within this time after the majority is healed. In a plan with `slow`, the time starts
@@ -184,11 +195,11 @@ const groupFields = {
   faults: listOf(faultPlan, "faults"),
 };
 /** After the chaos phase, each server's syncs and all messages take this much longer, for good. */
-const lastingSlowness = allOf({ syncMs: listOf(ms, "times of each server"), delayMs: ms });
-const group = allOf(groupFields, { slow: lastingSlowness });
+const lastingSlowness = requiredFields({ syncMs: listOf(ms, "times of each server"), delayMs: ms });
+const group = requiredFields(groupFields, { slow: lastingSlowness });
 export type GroupPlan = Of<typeof group>;
 
-const plan = allOf(
+const plan = requiredFields(
   {
     seed: integer(),
     ...groupFields,
@@ -228,7 +239,7 @@ const plan = allOf(
      * After the other loads, calls arrive at this interval. Each must finish within the time of a few disk syncs and
      * round trips.
      */
-    steadyLoad: allOf({ everyMs: positive(), rounds: integer(1, 10_000) }),
+    steadyLoad: requiredFields({ everyMs: positive(), rounds: integer(1, 10_000) }),
     /**
      * If true, whole nodes ignore `kv.maxRaftState`. Every few writes they take an early snapshot instead: one that is
      * meant to shorten the next restart, although the log is still small.
@@ -251,7 +262,7 @@ const plan = allOf(
     /** The CPU speed. Default: computation takes no time. */
     processor,
     /** If set, the apply loop pauses after this little work, for this long. */
-    applySlice: allOf({ work: integer(1), pauseMs: ms }),
+    applySlice: requiredFields({ work: integer(1), pauseMs: ms }),
     /** If set, the store is sharded. The plan's own servers are group 0, which holds the shard map. */
     shards: shardsPlan(group),
   },

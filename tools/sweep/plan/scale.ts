@@ -2,7 +2,7 @@
 // many equal TTLs, a long lock queue, many late watches, a popular key, and a periodic job beside a wrong wall clock.
 // The clients of etcd's API are added in the same way. scale-scenarios.ts generates them.
 
-import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
+import { requiredFields, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";
 
 /** The keys of TTL bursts and of watched writes begin with these. */
@@ -30,13 +30,13 @@ const renewedTtlMs = integer(100, 1e6);
 const clerks = integer(1, 100);
 
 /** Puts the keys numbered from `first` on, all at once and with the same TTL. */
-const burst = allOf({ atMs: ms, first: integer(), count, ttlMs });
+const burst = requiredFields({ atMs: ms, first: integer(), count, ttlMs });
 export type Burst = Of<typeof burst>;
 
 const offsetMs = number(-1e12, 1e12);
 
 /** A wall clock is ahead by `byMs` for a while, or behind if that is negative. */
-const clockError = allOf({ atMs: ms, forMs: ms, byMs: offsetMs });
+const clockError = requiredFields({ atMs: ms, forMs: ms, byMs: offsetMs });
 export type ClockError = Of<typeof clockError>;
 
 /**
@@ -44,7 +44,7 @@ export type ClockError = Of<typeof clockError>;
  * cluster is down for `outageMs`. Meanwhile one clock is off by `outageErrorMs`: the last leader's if that is negative,
  * and otherwise that of `server`.
  */
-const downtime = allOf({
+const downtime = requiredFields({
   server: integer(),
   clockErrors: listOf(clockError, "clock errors"),
   outageMs: integer(1500, 1e6),
@@ -52,7 +52,7 @@ const downtime = allOf({
 });
 export type DowntimePlan = Of<typeof downtime>;
 
-const expiryLoad = allOf(
+const expiryLoad = requiredFields(
   { bursts: listOf(burst, "bursts") },
   {
     /**
@@ -66,23 +66,28 @@ const expiryLoad = allOf(
 );
 export type ExpiryPlan = Of<typeof expiryLoad>;
 
-const waiter = allOf(
+const waiter = requiredFields(
   { atMs: ms, holdMs: ms },
   {
     /** It stops waiting after this time. Default: never. */
-    cancel: allOf({ afterMs: integer(1, 1e6), by: oneOf(["abort", "timeout"]) }),
+    cancel: requiredFields({ afterMs: integer(1, 1e6), by: oneOf(["abort", "timeout"]) }),
   },
 );
 export type WaiterPlan = Of<typeof waiter>;
 
 /** One lock, or a semaphore if it has several permits. The waiters are spread evenly over the clerks. */
-const queueLoad = allOf({ permits: integer(1, 100), ttlMs: renewedTtlMs, clerks, waiters: listOf(waiter, "waiters") });
+const queueLoad = requiredFields({
+  permits: integer(1, 100),
+  ttlMs: renewedTtlMs,
+  clerks,
+  waiters: listOf(waiter, "waiters"),
+});
 export type QueuePlan = Of<typeof queueLoad>;
 
 /**
  * Makes `count` changes at once, going round the first `keys` keys of a prefix. `compare` makes them in one revision.
  */
-const writes = allOf({
+const writes = requiredFields({
   atMs: ms,
   kind: oneOf(["put", "append", "delete", "deleteRange", "compare"]),
   prefix: text,
@@ -91,7 +96,7 @@ const writes = allOf({
 });
 export type WritesPlan = Of<typeof writes>;
 
-const lateWatch = allOf(
+const lateWatch = requiredFields(
   {
     atMs: ms,
     prefix: text,
@@ -108,21 +113,21 @@ const lateWatch = allOf(
      * It is cancelled after this time, by its signal or by the `return` of its iterator. Default: at the end of the
      * run.
      */
-    cancel: allOf({ afterMs: ms, by: oneOf(["abort", "return"]) }),
+    cancel: requiredFields({ afterMs: ms, by: oneOf(["abort", "return"]) }),
   },
 );
 export type LateWatchPlan = Of<typeof lateWatch>;
 
 /** One clerk writes, and another has all the watches. Their prefixes are relative to `WATCHED`. */
-const watchLoad = allOf({ writes: listOf(writes, "writes"), watches: listOf(lateWatch, "watches") });
+const watchLoad = requiredFields({ writes: listOf(writes, "writes"), watches: listOf(lateWatch, "watches") });
 export type WatchLoadPlan = Of<typeof watchLoad>;
 
 /** One `every` job. Each runner has its own machine, and joins at `atMs`. The first has the `clockErrors`. */
-const jobLoad = allOf({
+const jobLoad = requiredFields({
   periodMs: integer(1, 1e4),
   offsetMs: integer(),
   ttlMs: renewedTtlMs,
-  runners: listOf(allOf({ atMs: ms }), "runners"),
+  runners: listOf(requiredFields({ atMs: ms }), "runners"),
   clockErrors: listOf(clockError, "clock errors"),
 });
 export type JobPlan = Of<typeof jobLoad>;
@@ -130,7 +135,7 @@ export type JobPlan = Of<typeof jobLoad>;
 export const POPULAR_READS = ["get", "getJSON", "read", "entry"] as const;
 export const POPULAR_WRITES = ["put", "putFor", "append", "increment", "delete", "putIf", "touch", "compare"] as const;
 
-const popularCall = allOf(
+const popularCall = requiredFields(
   { atMs: ms, clerk: integer(), kind: oneOf([...POPULAR_READS, ...POPULAR_WRITES]) },
   {
     timeoutMs: integer(1, 1e6),
@@ -141,11 +146,11 @@ const popularCall = allOf(
 export type PopularCall = Of<typeof popularCall>;
 
 /** Calls of one key, in the order of their times. No clerk waits for its earlier calls. */
-const popularLoad = allOf({ clerks, calls: listOf(popularCall, "calls") });
+const popularLoad = requiredFields({ clerks, calls: listOf(popularCall, "calls") });
 export type PopularPlan = Of<typeof popularLoad>;
 
 /** The seed selects the call's server and arguments. */
-const etcdCall = allOf({
+const etcdCall = requiredFields({
   atMs: ms,
   kind: oneOf(["write", "read", "compact", "grant", "revoke", "clerk"]),
   seed: integer(),
@@ -153,9 +158,9 @@ const etcdCall = allOf({
 export type EtcdCall = Of<typeof etcdCall>;
 
 /** The seed selects the watch's range and options, and the servers between which it moves. */
-const etcdWatch = allOf({ atMs: ms, seed: integer() });
+const etcdWatch = requiredFields({ atMs: ms, seed: integer() });
 
-const etcdLoad = allOf({ calls: listOf(etcdCall, "calls"), watches: listOf(etcdWatch, "watches") });
+const etcdLoad = requiredFields({ calls: listOf(etcdCall, "calls"), watches: listOf(etcdWatch, "watches") });
 export type EtcdPlan = Of<typeof etcdLoad>;
 
 /** The optional fields of a plan. If one is absent, the run has no such load. */

@@ -1,7 +1,7 @@
 // The validators from which the format of a plan is built.
 
 import {
-  allOf,
+  requiredFields,
   listOf,
   mustBe,
   number,
@@ -81,6 +81,6 @@ export function kinds<By extends string, T extends Table, O extends Table = {}>(
   const kind = oneOf(Object.keys(table));
   return (value, field) => {
     const name = kind((value as Readonly<Record<string, unknown>> | null)?.[by], `${field}.${by}`);
-    return allOf({ [by]: kind, ...table[name] }, optional?.[name])(value, field) as unknown as Kinds<By, T, O>;
+    return requiredFields({ [by]: kind, ...table[name] }, optional?.[name])(value, field) as unknown as Kinds<By, T, O>;
   };
 }

@@ -4,7 +4,7 @@
 // In a move (`MOVE_STEPS`), the map records it, the source freezes the shard, the target installs the copy, the map
 // publishes the new owner, and the source drops its copy.
 
-import { allOf, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
+import { requiredFields, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
 import { faultPlan } from "./faults.js";
 import { kinds, ms, type Of } from "./shape.js";
 
@@ -32,7 +32,7 @@ export const MOVE_STEPS = ["recorded", "frozen", "installed", "published", "drop
  * A fault of a mover, which strikes at the `nth` occurrence of `at`, counted from the end of its previous fault.
  * "request" is just before a request is sent, and "inFlight" just after. A mover that dies starts again after `forMs`.
  */
-const moverFault = allOf({
+const moverFault = requiredFields({
   kind: oneOf(["dies", "sleeps", "cutOff"]),
   at: oneOf(["request", "inFlight", ...MOVE_STEPS]),
   nth: integer(1),
@@ -41,7 +41,7 @@ const moverFault = allOf({
 export type MoverFault = Of<typeof moverFault>;
 
 /** A background mover follows the map, like the mover in a real node. Any other mover keeps calling `resume`. */
-const mover = allOf({ isBackground: boolean, faults: listOf(moverFault, "faults") });
+const mover = requiredFields({ isBackground: boolean, faults: listOf(moverFault, "faults") });
 export type MoverPlan = Of<typeof mover>;
 
 /**
@@ -49,7 +49,7 @@ export type MoverPlan = Of<typeof mover>;
  * when a move is recorded, frozen or installed for the `nth` time. `fault.atMs` is the delay after that. Servers that
  * the group does not have are left out.
  */
-const strike = allOf({
+const strike = requiredFields({
   at: oneOf(["recorded", "frozen", "part", "installed"]),
   nth: integer(1),
   side: oneOf(["source", "target"]),
@@ -63,10 +63,10 @@ export type Strike = Of<typeof strike>;
  * The group is held at cluster version 2, and so moves shards as release 0.2.0 does. The hold does not apply to a
  * server that starts after `untilMs`.
  */
-const hold = allOf({ group, untilMs: ms });
+const hold = requiredFields({ group, untilMs: ms });
 
 /** A bit flips in the `nth` part with a checksum, on its way from the owner or to the target. */
-const damage = allOf({ on: oneOf(["export", "install"]), nth: integer(1) });
+const damage = requiredFields({ on: oneOf(["export", "install"]), nth: integer(1) });
 export type Damage = Of<typeof damage>;
 
 /**
@@ -74,7 +74,7 @@ export type Damage = Of<typeof damage>;
  * whole shard. The operator lets it leave at once, or with `waits` only after the movers have cancelled its moves by
  * themselves.
  */
-const destruction = allOf({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
+const destruction = requiredFields({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
 
 const optional = { holds: listOf(hold, "holds"), damages: listOf(damage, "damages"), destruction };
 
@@ -95,10 +95,10 @@ const fields = {
   /** The clients' `inDoubtMs`. */
   inDoubtMs: ms,
 };
-const common = allOf(fields, optional);
+const common = requiredFields(fields, optional);
 export type ShardsPlan<G> = Of<typeof common> & { readonly groups: readonly G[] };
 
 /** Returns the check of a plan's `shards`, given that of one group. */
 export function shardsPlan<G>(groupPlan: Check<G>): Check<ShardsPlan<G>> {
-  return allOf({ ...fields, groups: listOf(groupPlan, "groups") }, optional);
+  return requiredFields({ ...fields, groups: listOf(groupPlan, "groups") }, optional);
 }

@@ -1,7 +1,7 @@
 // Workers are simulated clients that use locks, leases and transactions, and watchers are those that watch. This file
 // has their format in a plan, and generates them. ../workload/ runs them.
 
-import { allOf, listOf, number, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
+import { requiredFields, listOf, number, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
 import { kinds, ms, text, type Of } from "./shape.js";
 
@@ -11,7 +11,7 @@ const ttlMs = integer(1, 1e6);
  * A fault that hits a worker's process `afterMs` into a task: the process crashes, pauses, or is cut off from the
  * servers.
  */
-const clientFault = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
+const clientFault = requiredFields({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
 
 /** Each task begins after `thinkMs`, and is abandoned after `timeoutMs`. A timeout of 0 means none. */
 const every = { thinkMs: ms, timeoutMs: ms };
@@ -62,11 +62,11 @@ const task = kinds(
 export type Task = Of<typeof task>;
 
 /** A client that runs its tasks in sequence. `rate` is the speed of its clock. */
-export const worker = allOf({ rate: number(0.1, 10), errands: listOf(task, "errands") });
+export const worker = requiredFields({ rate: number(0.1, 10), errands: listOf(task, "errands") });
 export type WorkerPlan = Of<typeof worker>;
 
 /** A client that watches until the end of the run. */
-export const watcher = allOf({
+export const watcher = requiredFields({
   prefix: text,
   /** If true, the watch starts at the first revision, and otherwise at the current one. */
   isFromStart: boolean,
@@ -74,7 +74,7 @@ export const watcher = allOf({
   /** The time that the watcher spends on each item. */
   paceMs: ms,
   /** The watcher stops after a while, and later resumes where it left off. With `dies`, its process crashes. */
-  breaks: listOf(allOf({ afterMs: ms, awayMs: ms, dies: boolean }), "breaks"),
+  breaks: listOf(requiredFields({ afterMs: ms, awayMs: ms, dies: boolean }), "breaks"),
 });
 export type WatcherPlan = Of<typeof watcher>;
 
