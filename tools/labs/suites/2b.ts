@@ -234,9 +234,10 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
   const { index: first, term, isLeader } = cluster.start(leader, 1);
   if (!isLeader) return null;
 
+  // The loops count commands and not indexes, so that they also run if start() has returned NaN or no index.
   const expected = new Map<number, number>();
-  const last = first + STARTED_COMMANDS - 1;
-  for (let index = first + 1; index <= last; index++) {
+  for (let i = 1; i < STARTED_COMMANDS; i++) {
+    const index = first + i;
     const command = randomCommand(lab.random);
     expected.set(index, command);
     const started = cluster.start(leader, command);
@@ -244,7 +245,8 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
     if (started.index !== index) throw new LabError(`start() gave index ${started.index}, not ${index}`, "indices");
   }
 
-  for (let index = first + 1; index < last; index++) {
+  for (let i = 1; i < STARTED_COMMANDS - 1; i++) {
+    const index = first + i;
     const command = await cluster.wait(index, cluster.servers, term);
     if (command === null) return null;
     if (command !== expected.get(index)) throw new LabError(`${command} at ${index}, expected ${expected.get(index)}`);
