@@ -114,10 +114,11 @@ async function spreadInStore(
     if (first === undefined) return isChanged;
     const places = missed.map(({ place, error }) => `${place} (${error.message})`).join(", ");
     const what = `the change of user "${name}" has not reached ${places}`;
-    throw new KvraftError(
-      first.error.code,
-      `${what}; repeat it once all clusters of the store reply, or "kvraft shards" shows how to abandon a lost one`,
-    );
+    const areAllFull = missed.every(({ error }) => error.code === "NO_SUCH_USER");
+    const advice = areAllFull
+      ? "remove a user there, and then repeat it"
+      : 'repeat it once all clusters of the store reply, or "kvraft shards" shows how to abandon a lost one';
+    throw new KvraftError(first.error.code, `${what}; ${advice}`);
   } finally {
     await Promise.all(clusters.map(({ client }) => client.close()));
   }

@@ -177,6 +177,8 @@ test(
 
     const limit = { code: "NO_SUCH_USER", message: expect.stringContaining("the limit of 10000 users is reached") };
     await expect(nodes.connect([3]).users.set("web")).rejects.toMatchObject(limit);
-    await expect(owner.users.set("web")).rejects.toThrow(/has not reached group west .*limit of 10000 users/);
+    await expect(owner.users.set("web")).rejects.toThrow(
+      /not reached group west .*limit of 10000 users.*remove a user/,
+    );
   }),
 );
