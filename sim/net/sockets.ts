@@ -22,6 +22,7 @@ const WINDOW_BYTES = 1 << 20;
 const SEND_BUFFER_BYTES = 1 << 20;
 const SEGMENT_BYTES = 64 << 10;
 const FIRST_FREE_PORT = 49_152;
+const LAST_PORT = 65_535;
 /** The maximum segment size on Ethernet. Longer data is far more likely to arrive in pieces. */
 const MSS_BYTES = 1460;
 const SPLIT_CHANCE = { short: 0.2, long: 0.7 };
@@ -39,7 +40,7 @@ const NEXT_MICROTASK = Promise.resolve();
 export interface SimulatedSocket extends Socket {
   readonly remoteAddress: string;
   readonly remotePort: number;
-  /** The local port of a socket that has dialled, once it is connected. Otherwise it is 0. */
+  /** The local port of a socket that has dialled, once its SYN has arrived. Otherwise it is 0. */
   readonly ephemeralPort: number;
   allowHalfOpen: boolean;
   chunking: Random | undefined;
@@ -100,8 +101,13 @@ class TcpStack implements Sockets, Stack {
     return new TcpListener(this);
   }
 
+  /** Cycles through the ephemeral ports, and skips those that listen. An old connection may still have the result. */
   freePort(): number {
-    return ++this.#lastPort;
+    for (let tries = 0; tries <= LAST_PORT - FIRST_FREE_PORT; tries++) {
+      this.#lastPort = this.#lastPort === LAST_PORT ? FIRST_FREE_PORT : this.#lastPort + 1;
+      if (!this.listeners.has(this.#lastPort)) break;
+    }
+    return this.#lastPort;
   }
 
   end(losesPower: boolean): void {
