@@ -137,8 +137,8 @@ export function listOf<T>(item: Check<T>, what: string): Check<readonly T[]> {
 /**
  * Returns a check for an object that has all of `fields`, may have some of `others`, and has nothing else.
  *
- * @example requiredFields({ host: nonEmpty }, { port: portNumber }) // accepts { host: "a" } and { host: "a", port: 80
- * }
+ * @example
+ * requiredFields({ host: nonEmpty }, { port: portNumber }) // accepts { host: "a" } and { host: "a", port: 80 }
  */
 export function requiredFields<C extends Checks, O extends Checks = {}>(
   fields: C,

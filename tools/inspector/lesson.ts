@@ -175,8 +175,8 @@ export function planOfLesson(lesson: Lesson): StagePlan {
  * `genre` says which of the two this is, and `placeOf` names an event of `happens` in errors.
  *
  * A script may say "the leader" in place of a server's name. To find out which server that is, the demo first runs only
- * the earlier events (script-leaders.ts). It leaves out the others with `isSkipped`, but their grammar is still
- * checked.
+ * the earlier events (script-leaders.ts). It leaves out the later ones, except calls, with `isSkipped`, but their
+ * grammar is still checked.
  */
 export function planOfScenario(
   scenario: Scenario,

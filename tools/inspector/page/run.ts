@@ -35,9 +35,7 @@ export interface Message {
   reply: number | null;
   /** How many duplicates the network has made. */
   copies: number;
-  /**
-   * Whether the network dropped the message. A drop of a duplicated message counts only if it is the first of `ends`.
-   */
+  /** Whether the network dropped the message: the first of `ends` is a drop, and no other is. */
   isLost: boolean;
 }
 

@@ -21,7 +21,7 @@ const OPERATION_EVENTS: ReadonlySet<number> = new Set([EventKind.invoke, EventKi
 
 /** Matches the two sentences of `#step` that are not major: "Entry 7 is committed" and "S1 votes for S0". */
 const MINOR_SENTENCES = /^Entry|votes for/;
-/** These words are in the sentence about a new candidate, and in no other. */
+/** `firstElectionMs` finds the sentence about a new candidate by these words. */
 const ASKS_FOR_VOTES = "asks for votes";
 
 /** The recorder (../../recording.ts) begins its notes of member changes and of the user's interventions like this. */
