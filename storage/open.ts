@@ -195,7 +195,7 @@ async function recover(
   };
 }
 
-/** Whether the witness names an earlier segment than the log's last. A witness need not store the salt. */
+/** Whether the witness names an earlier segment than the log's last, or another salt. It need not store a salt. */
 function isOutdated(witness: LogWitness, lastSegment: number, lastSalt: number): boolean {
   if (lastSegment > witness.newest) return true;
   const witnessedSalt = witness.salt ?? null;

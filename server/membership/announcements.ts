@@ -227,8 +227,8 @@ export class Announcements {
   }
 
   /**
-   * Whether a shard map may lack `address`, judging by its last acknowledgement. Only the maps count in whose store
-   * this cluster has the given role: it is "holding" shards, or "idle".
+   * Whether a shard map may lack `address`, judging by its last acknowledgement. A map counts only if this cluster
+   * has the given role in its store: it is "holding" shards, or "idle".
    */
   #mapLacks(address: string, role: "holding" | "idle"): boolean {
     const { groups, peers } = this.#parts;
