@@ -79,7 +79,9 @@ test("no other value passes for an error of the package", async () => {
 test("no two error classes share a name, and those that are not exported have one too", () => {
   const code = readdirSync(join(ROOT, BUNDLES)).map((file) => readText(`${BUNDLES}/${file}`));
   const names = [...code.join("").matchAll(/static kvraftName = .(\w+)/g)].map(([, name]) => name);
-  const classes = code.join("").matchAll(/var (\w+) = class (?:\w+ )?extends (?!LabError)(?:\w+Error |errorWithCode\()/g);
+  const classes = code
+    .join("")
+    .matchAll(/var (\w+) = class (?:\w+ )?extends (?!LabError)(?:\w+Error |errorWithCode\()/g);
   expect(names).toEqual(expect.arrayContaining(Array.from(classes, ([, name]) => name)));
   expect(names).toEqual([...new Set(names)]);
   expect(names).toEqual(expect.arrayContaining(["DirectoryLockedError", "RecalledError", "DisconnectedError"]));
