@@ -60,7 +60,7 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
 
 const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
-/** Who a caller is, and with which credential it has proved that. A stream loses its rights when that is revoked. */
+/** An authenticated caller and its credential. A stream loses its rights when the credential is revoked. */
 export interface Identity {
   /** The user's record at the start of the call, or null for a caller with every right (see auth.ts). */
   readonly user: AuthUser | null;

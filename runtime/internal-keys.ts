@@ -181,7 +181,7 @@ export const runMover = Symbol.for("kvraft.key.runMover");
 export const retireSessions = Symbol.for("kvraft.key.retireSessions");
 /** Whether `close` has been called. */
 export const isClosing = Symbol.for("kvraft.key.isClosing");
-/** What each server last said, for the message of a timeout. */
+/** The last reply of each server, for the message of a timeout. */
 export const lastReplies = Symbol.for("kvraft.key.lastReplies");
 /** Says why the servers that hold a key do not answer. */
 export const describeStall = Symbol.for("kvraft.key.describeStall");

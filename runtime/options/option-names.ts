@@ -66,7 +66,7 @@ export const FOREIGN_OPTIONS: readonly { readonly names: Names; readonly meant: 
 interface Explanation {
   /** The foreign names that mean exactly the same, in the same unit. For these, renaming is enough. */
   readonly synonyms?: Names;
-  /** What the option is, for a caller who has used any other foreign name. */
+  /** A description of the option, for a caller who has used any other foreign name. */
   readonly definition?: string;
 }
 

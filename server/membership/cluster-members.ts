@@ -75,7 +75,7 @@ interface CallState {
 
 type Accepted = MemberReply & { readonly warnings: string[] };
 
-/** What an accepted change is to achieve. */
+/** The outcome that an accepted change of the members must reach. */
 interface Goal {
   /** The desired members. */
   readonly target: DesiredMembers;

@@ -33,7 +33,7 @@ const RETRY_FACTOR = 4;
  */
 export type Outcome = "freed" | "no room" | "behind";
 
-/** What a group keeps of its last compaction, to estimate what another would free. */
+/** A record of a group's last compaction, to estimate the space that another would free. */
 interface LastCompaction {
   readonly outcome: Outcome;
   /** The size of the files that it left. If it freed the log, that is only the snapshot. */

@@ -82,7 +82,9 @@ interface Balance {
   readonly margin: number;
   /** The space for the pending writes. */
   readonly wanted: number;
-  /** What the reserve has beyond the snapshots and both margins. It is negative if the reserve lacks some of those. */
+  /**
+   * The reserve's space beyond the snapshots and both margins. It is negative if the reserve is too small for those.
+   */
   spare: number;
 }
 
