@@ -8,21 +8,7 @@ import { Build, current, latest, RELEASE_0_8, RELEASE_0_9 } from "./build.js";
 import { changedDeclarations, mismatches, type SafeChange } from "./changed-declarations.js";
 
 /** The changes since the latest release that can break no program. A new release empties this list. */
-const SAFE_CHANGES: readonly SafeChange[] = [
-  { name: "GroupStatus", fingerprint: "60480247b6d1", reason: "The new field is optional, and only kvraft sets it." },
-  {
-    name: "KvClient",
-    fingerprint: "6e0217487968",
-    reason:
-      "It gains the method rsm. The class has private fields, so a program could not implement it without a cast.",
-  },
-  {
-    name: "KvNode",
-    fingerprint: "f15b011c07e7",
-    reason: "Only a default widens, of a type that rsm's client takes as a parameter; see package/smoke/rsm-types.mts.",
-  },
-  { name: "MembersView", fingerprint: "1b58ecf3db97", reason: "The new field is optional, and only nodes read it." },
-];
+const SAFE_CHANGES: readonly SafeChange[] = [];
 
 test("every declaration that the latest release reaches is unchanged, or its change is listed as safe", () => {
   expect(mismatches(changedDeclarations(latest.declarations, current.declarations), SAFE_CHANGES)).toEqual([]);

@@ -23,6 +23,7 @@ import {
   RELEASE_0_9,
   RELEASE_0_10,
   RELEASE_0_11,
+  RELEASE_0_12,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -121,6 +122,7 @@ test.each([
   [RELEASE_0_9.name, "raft", RELEASE_0_9],
   [RELEASE_0_10.name, "paxos", RELEASE_0_10],
   [RELEASE_0_11.name, "raft", RELEASE_0_11],
+  [RELEASE_0_12.name, "paxos", RELEASE_0_12],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -137,6 +139,7 @@ test.each([
   [RELEASE_0_9.name, "paxos", RELEASE_0_9],
   [RELEASE_0_10.name, "raft", RELEASE_0_10],
   [RELEASE_0_11.name, "paxos", RELEASE_0_11],
+  [RELEASE_0_12.name, "raft", RELEASE_0_12],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

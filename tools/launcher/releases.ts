@@ -105,6 +105,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 6,
   },
+  {
+    name: "0.12.0",
+    version: "0.12.0",
+    commit: "91a6f58c70da5e867bffe8113395ca6b37a2d73b",
+    dataFormat: 2,
+    clusterVersion: 6,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
