@@ -16,6 +16,7 @@ import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { probeService } from "./probes.js";
 import { Replica } from "./replica.js";
+import { holdAfterRestart } from "./restart.js";
 import { isPending, type AuthService, type Rights, type Services, type Unary, type WatchService } from "./rpc.js";
 import { snapshotService } from "./snapshot-service.js";
 import { watchService } from "./watch/index.js";
@@ -87,7 +88,7 @@ const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, 
  * @throws ListenError
  */
 export async function openFront(options: FrontOptions, openPort = listen): Promise<Front> {
-  const { host, port, names, keyring, server, client, runtime, logger, memory } = options;
+  const { host, port, names, keyring, server, client, runtime, logger, memory, electionTimeoutMs } = options;
   const watchesThatFitHeap = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
   const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, watchesThatFitHeap) } = options;
 
@@ -117,8 +118,10 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   };
 
   const callCounts = new CallCounts();
-  const leaderlessMs = LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs;
+  const leaderlessMs = LEADER_LOSS_TIMEOUTS * electionTimeoutMs;
+  const stopped = new AbortController();
   const stop = (): void => {
+    stopped.abort();
     notices.close();
     watches.close();
     auth.close();
@@ -139,6 +142,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     onCall: (method, status) => callCounts.add(method, status),
     metrics: options.metrics,
     limits: { maxRequestBytes: options.maxRequestBytes },
+    holdGrpcUntil: holdAfterRestart({ replica, users: options.auth.users, electionTimeoutMs, signal: stopped.signal }),
     hasLeader: () => replica.leader !== null,
     // A new stream waits for a leader as long as an open stream outlasts the lack of one.
     leaderWaitMs: leaderlessMs,

@@ -18,8 +18,8 @@ import { callBytesOf } from "./limits.js";
 import type { Link } from "./links.js";
 
 const MALFORMED =
-  "Node refused an etcd client for malformed HTTP/2, such as the :authority header of etcd's Go client 3.5.0; " +
-  "upgrade that client to 3.5.1 or later";
+  "an etcd client's first request did not arrive, perhaps because Node refused it as malformed HTTP/2; if that " +
+  "client uses etcd's Go client 3.5.0, whose :authority header Node refuses, upgrade it to 3.5.1 or later";
 /** The `errno` of a session that nghttp2 has closed because its client broke the protocol. */
 const NGHTTP2_ERR_PROTO = -505;
 
@@ -61,6 +61,8 @@ export class Connection implements Evictable {
   #refusesRequests = false;
   /** Whether a request has arrived, or has been reported as malformed. */
   #hasSeenRequest = false;
+  /** Answers the client's HTTP/2 handshake. It is set while the listener holds the connection. */
+  #answerHandshake: (() => void) | undefined;
 
   constructor(socket: Socket, isTls: boolean, context: PortContext) {
     this.socket = socket;
@@ -85,6 +87,24 @@ export class Connection implements Evictable {
     return this.#drainingSinceMs !== undefined;
   }
 
+  get isHeld(): boolean {
+    return this.#answerHandshake !== undefined;
+  }
+
+  /** Keeps the client waiting for its HTTP/2 handshake, until `resumeHandshake` calls `answer`. */
+  holdHandshake(answer: () => void): void {
+    this.#answerHandshake = answer;
+  }
+
+  resumeHandshake(): void {
+    const answer = this.#answerHandshake;
+    if (answer === undefined || this.socket.destroyed) return;
+    this.#answerHandshake = undefined;
+    // The client has not caused the delay, so the handshake's timeout begins again.
+    this.idleSinceMs = this.#context.clock.now();
+    answer();
+  }
+
   /**
    * Closes the connection gracefully, because the node no longer trusts its certificate's authority. Unary calls may
    * finish, and streams end with status 14 (unavailable), after which etcd's clients resume them. GOAWAY makes a gRPC
@@ -93,6 +113,8 @@ export class Connection implements Evictable {
    */
   drain(): void {
     if (this.isDraining) return;
+    // A held connection has no calls to finish, and no session that could send GOAWAY.
+    if (this.isHeld) return this.destroy();
     this.#drainingSinceMs = this.idleSinceMs = this.#context.clock.now();
     // HTTP/2 refuses requests from now on, and HTTP/1.1 after one more (`takeRequest`).
     this.#refusesRequests = this.isHttp2;
@@ -116,8 +138,8 @@ export class Connection implements Evictable {
 
   /**
    * Logs a hint if node:http2 has refused the connection's first request. How it refuses depends on its build. With
-   * nghttp2 1.68, the session fails with `sessionError`, which does not name the header. Other versions reset the
-   * request without an event, so the only trace is a stream that has never arrived.
+   * nghttp2 1.67 and 1.68, the session fails with `sessionError`, which does not name the header. Other versions reset
+   * the request without an event, so the only trace is a stream that has never arrived.
    */
   reportIfMalformed(sessionError?: NodeJS.ErrnoException): void {
     if (this.#hasSeenRequest) return;
@@ -193,6 +215,7 @@ export class Connection implements Evictable {
   /** How long the connection may be without calls. */
   get #idleTimeoutMs(): number {
     const { handshakeMs, idleMs, closeGraceMs } = this.#context.limits;
+    if (this.isHeld) return Infinity;
     if (!this.isEstablished) return handshakeMs;
     // gRPC clients expect an idle connection to stay open.
     if (this.isHttp2) return Infinity;

@@ -3,6 +3,9 @@
 //
 // Without TLS, the first bytes decide (preface.ts). With TLS, ALPN decides. Only the TCP server listens, so Node's own
 // HTTP timeouts do not run. One periodic sweep enforces all timeouts instead, so no call needs its own timer.
+//
+// After a restart, the listener *holds* gRPC clients: it accepts their connections, but answers their HTTP/2 handshake
+// only when the node has caught up (../restart.ts).
 
 import { createServer as createHttp1Server } from "node:http";
 import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session } from "node:http2";
@@ -53,6 +56,8 @@ export interface ListenOptions extends Leadership {
   readonly services: Services;
   /** The version of etcd that `/version` reports. */
   readonly version: string;
+  /** Until this resolves, the port does not answer the HTTP/2 handshake of a client that may be gRPC's. */
+  readonly holdGrpcUntil?: Promise<unknown> | undefined;
   /** Streams with `hasleader: true` end after `hasLeader` has been false for this long. Default 3000. */
   readonly leaderLossMs?: number | undefined;
   /**
@@ -91,6 +96,8 @@ export async function listen(options: ListenOptions): Promise<WireServer> {
   return listener;
 }
 
+/** In the order of preference. */
+const ALPN_PROTOCOLS = ["h2", "http/1.1"];
 const SWEEP_MS = 100;
 const CLOSE_POLL_MS = 5;
 /** TCP keep-alive probes start after this idle time. They detect clients that have vanished with an open watch. */
@@ -151,6 +158,7 @@ class Listener implements WireServer {
   #timer: TimerHandle | undefined;
   /** When a sweep first found no leader. Undefined while there is a leader, or no connection. */
   #leaderlessSinceMs: number | undefined;
+  #isHoldingGrpc: boolean;
   #closing: Promise<void> | undefined;
 
   constructor(options: ListenOptions) {
@@ -170,6 +178,11 @@ class Listener implements WireServer {
         maxConcurrentStreams: this.#context.limits.maxCallsPerConnection,
         maxHeaderListSize: MAX_HEADER_BYTES,
       },
+    });
+    this.#isHoldingGrpc = options.holdGrpcUntil !== undefined;
+    void options.holdGrpcUntil?.then(() => {
+      this.#isHoldingGrpc = false;
+      for (const connection of this.#connections.values()) connection.resumeHandshake();
     });
     this.#tcp.on("connection", (socket) => this.#accept(socket));
     this.#http1.on("request", (request, response) => {
@@ -201,7 +214,15 @@ class Listener implements WireServer {
   }
 
   #createTls(keyring: Keyring): TlsServer {
-    const server = createTlsServer({ ...serverTls(keyring.tls as TransportTls), ALPNProtocols: ["h2", "http/1.1"] });
+    // gRPC needs HTTP/2. So a client that also offers HTTP/1.1, as curl and Prometheus do, is never held.
+    const offersHttp1 = new WeakSet<TLSSocket>();
+    const server = createTlsServer({
+      ...serverTls(keyring.tls as TransportTls),
+      ALPNCallback(this: TLSSocket, { protocols }) {
+        if (protocols.includes("http/1.1")) offersHttp1.add(this);
+        return ALPN_PROTOCOLS.find((protocol) => protocols.includes(protocol));
+      },
+    });
     server.on("tlsClientError", (error, socket) => {
       this.#logHandshake(handshakeFailure(error, socket));
       socket.destroy();
@@ -222,10 +243,12 @@ class Listener implements WireServer {
         this.#logHandshake(refusal);
       }
 
-      if (socket.alpnProtocol === "h2") {
+      if (socket.alpnProtocol !== "h2") {
+        this.#http1.emit("connection", socket);
+      } else if (offersHttp1.has(socket)) {
         this.#serveHttp2(socket, connection);
       } else {
-        this.#http1.emit("connection", socket);
+        this.#answerGrpc(connection, () => this.#serveHttp2(socket, connection));
       }
     });
   }
@@ -256,6 +279,7 @@ class Listener implements WireServer {
   /** Hands a connection without TLS to the HTTP/2 or the HTTP/1.1 server, according to its first bytes. */
   #detectProtocol(socket: Socket, connection: Connection): void {
     readPreface(socket, {
+      onGoOpening: (answer) => this.#answerGrpc(connection, answer),
       // `readPreface` answers Go's gRPC client itself until its first request. That client may stay idle before the
       // request, so the handshake's timeout must no longer apply.
       onAcknowledged: () => {
@@ -263,11 +287,20 @@ class Listener implements WireServer {
         connection.isEstablished = true;
       },
       onProtocol: (isHttp2) => {
-        if (isHttp2) return this.#serveHttp2(socket, connection);
+        if (isHttp2) return this.#answerGrpc(connection, () => this.#serveHttp2(socket, connection));
         this.#http1.emit("connection", socket);
         socket.resume();
       },
     });
+  }
+
+  /** Answers the HTTP/2 handshake of a client that may be gRPC's: now, or when the port stops holding such clients. */
+  #answerGrpc(connection: Connection, answer: () => void): void {
+    if (this.#isHoldingGrpc) {
+      connection.holdHandshake(answer);
+    } else {
+      answer();
+    }
   }
 
   #serveHttp2(socket: Socket, connection: Connection): void {
@@ -349,6 +382,8 @@ class Listener implements WireServer {
     this.#router.close();
     this.#unfollowKeyring?.();
     const closed = new Promise((resolve) => this.#tcp.close(resolve));
+
+    for (const connection of this.#connections.values()) if (connection.isHeld) connection.destroy();
 
     // GOAWAY sends gRPC clients to another node, and lets their open calls finish.
     for (const { session } of this.#connections.values()) session?.close();

@@ -33,6 +33,8 @@ const WITH_HYPHENS = Buffer.from("9d29aee2cb", "hex");
 const MAX_EARLY_BYTES = 128 << 10;
 
 export interface PrefaceListener {
+  /** The client has sent the opening of Go's gRPC client, and waits for the SETTINGS frame that `answer` sends. */
+  onGoOpening(answer: () => void): void;
   /** The client has shown that it speaks HTTP/2, and may now stay idle. */
   onAcknowledged(): void;
   /** The socket is paused, and the bytes that were read are back in it. */
@@ -54,7 +56,7 @@ export function readPreface(socket: Socket, listener: PrefaceListener): void {
       if (!bytes.equals(GO_OPENING.subarray(0, bytes.length))) return finish(bytes.toString("latin1", 0, 3) === "PRI");
       if (bytes.length < GO_OPENING.length) return;
       next = bytes.length;
-      socket.write(EMPTY_SETTINGS);
+      listener.onGoOpening(() => socket.write(EMPTY_SETTINGS));
       return;
     }
     for (let frame = frameAt(bytes, next); frame !== undefined; frame = frameAt(bytes, next)) {

@@ -76,7 +76,7 @@ describe("the JSON gateway", () => {
       await once(old.request({ ":authority": `#initially=[127.0.0.1:${port}]` }), "error");
       await advance(1);
     }
-    expect(logged).toEqual([expect.stringMatching(/:authority.*upgrade that client/)]);
+    expect(logged).toEqual([expect.stringMatching(/perhaps.*:authority.*upgrade it/)]);
     for (const session of [good, idle, old]) session.destroy();
   });
 

@@ -1,0 +1,128 @@
+// What the clients of the etcd port see of a node that has restarted and is catching up.
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { connect as connectTcp, createServer } from "node:net";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { expect, onTestFinished, test } from "vitest";
+
+import { connect } from "../../../server/index.js";
+import { ROOT } from "../../harness/documents.js";
+import { EtcdClient } from "../../harness/process/etcd-client.js";
+import { EtcdNodes } from "../../harness/process/etcd-nodes.js";
+import { Authority } from "../../transport/certificates.js";
+import { Child, Cluster, eventually, program, run, scratchDirectory } from "./harness.js";
+import { goVariables } from "./programs.js";
+
+const KEYS = 100_000;
+const MAX_HOLD_MS = 15_000;
+
+/**
+ * Relays connections to a node's etcd port. It dials until the port opens, so the client arrives at the earliest
+ * moment, and not after its own backoff. `onAnswer` runs before the node's first bytes are passed on, which is before
+ * the Go client can send a call. It gets the time since the connection reached the port.
+ */
+async function relay(port, onAnswer) {
+  const server = createServer(async (client) => {
+    client.on("error", () => {});
+    while (!client.destroyed) {
+      const node = connectTcp(port, "127.0.0.1").on("error", () => {});
+      if (!(await once(node, "connect").catch(() => false))) {
+        await sleep(5);
+        continue;
+      }
+      const connectedAt = performance.now();
+      node.on("close", () => client.destroy());
+      client.on("close", () => node.destroy()).pipe(node);
+      node.once("data", async (first) => {
+        node.pause().unshift(first);
+        await onAnswer(performance.now() - connectedAt);
+        node.pipe(client);
+      });
+      return;
+    }
+  });
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return `http://127.0.0.1:${server.address().port}`;
+}
+
+test("in a rolling restart, no call of etcd's Go client reaches a node before it has caught up", async () => {
+  const caller = join(scratchDirectory(), "caller");
+  await run(program("go"), ["build", "-o", caller, join(ROOT, "test/etcd/judges/go/caller.go")], {
+    env: goVariables(),
+  });
+  const cluster = await Cluster.start();
+  await using client = connect({ nodes: cluster.nodes });
+  for (let first = 0; first < KEYS; first += 1000) {
+    await Promise.all(Array.from({ length: 1000 }, (_, i) => client.clerk.put(`key/${first + i}`, "v".repeat(200))));
+  }
+
+  const appliedOn = async (id) => {
+    const metrics = await (await fetch(`${cluster.urlOf(id)}/metrics`)).text();
+    return Number(/^kvraft_applied_index\{group="kv"\} (\d+)/m.exec(metrics)[1]);
+  };
+  const answers = new Map();
+  const record = (id) => async (heldMs) => answers.set(id, { heldMs, applied: await appliedOn(id) });
+  const urls = await Promise.all(cluster.ids.map((id) => relay(Number(new URL(cluster.urlOf(id)).port), record(id))));
+  const go = new Child(caller, urls);
+  const writes = () => go.stdout.split("written").length;
+  const goesOn = async () => {
+    const before = writes();
+    await go.until("the client has written through each node", () => writes() > before + 6);
+  };
+  await go.until("the client has reached all nodes", () => answers.size === 3);
+
+  for (const id of cluster.ids) {
+    await cluster.terminate(id);
+    answers.delete(id);
+    await goesOn();
+    const missed = await appliedOn(await cluster.leader());
+    await cluster.restart(id);
+    const { heldMs, applied } = await go.until(`node ${id} answers the handshake`, () => answers.get(id));
+    // On a machine that is too slow for the limit, the node answers although it is behind. The relay may have
+    // connected up to a second after the port has opened.
+    expect(applied >= missed || heldMs > MAX_HOLD_MS - 1000, `node ${id}: ${applied} of ${missed}`).toBe(true);
+    await goesOn();
+  }
+  expect(await go.kill("SIGTERM")).toBe(0);
+  await cluster.stop();
+});
+
+test.each(["http", "https"])(
+  "while gRPC clients are held, the probes answer `curl --http2` over %s",
+  async (scheme) => {
+    const authority = new Authority("judges");
+    const tlsOf = (id) => (scheme === "https" ? authority.issue(String(id), "127.0.0.1") : undefined);
+    const cluster = await EtcdNodes.prepare(2);
+    await Promise.all([1, 2].map((id) => cluster.start(id, { tls: tlsOf(id) })));
+    await cluster.node(1).clerk.put("key", "value");
+    await Promise.all([1, 2].map((id) => cluster.stop(id)));
+
+    // Without a leader, this election timeout makes the node hold for as long as it may.
+    const node = await cluster.start(1, { tls: tlsOf(1), timeout: 60_000 });
+    const etcd = new EtcdClient({ port: cluster.port(1), tls: tlsOf(1) });
+    onTestFinished(() => etcd.close());
+    const events = [];
+    const health = etcd.call("healthCheck").then(() => events.push("gRPC's health"));
+    await eventually("the gRPC client has connected", () => node.status().etcd.connections === 1);
+
+    const caFile = join(scratchDirectory(), "ca.pem");
+    writeFileSync(caFile, authority.certificate);
+    const probe = async (path) => {
+      const output = ["--silent", "--output", "/dev/null", "--write-out", "%{http_version} %{http_code}"];
+      const url = `${scheme}://127.0.0.1:${cluster.port(1)}${path}`;
+      events.push(`${path} ${await run(program("curl"), ["--http2", "--cacert", caFile, ...output, url])}`);
+    };
+    for (const path of ["/livez", "/readyz", "/metrics"]) await probe(path);
+    await health;
+    const version = scheme === "https" ? "2" : "1.1";
+    expect(events).toEqual([
+      `/livez ${version} 200`,
+      `/readyz ${version} 503`,
+      `/metrics ${version} 200`,
+      "gRPC's health",
+    ]);
+  },
+);
