@@ -5,10 +5,15 @@ import type { Progress } from "./progress.js";
 // append.
 //
 // An idle leader does so at once. A busy one lingers first, as in Nagle's algorithm, because its next append probably
-// carries the index for free. A notice is an ordinary heartbeat: safety does not depend on it, and the next one makes
-// up for its loss.
+// carries the index for free. A lone caller never makes the leader busy, however fast it writes: a write through a
+// follower waits for its notice, so that caller could not send the next append.
+//
+// A notice is an ordinary heartbeat: safety does not depend on it, and the next one makes up for its loss.
 
-/** A leader is busy if its last two commits were less than this far apart. */
+/**
+ * At a commit, a leader is busy if it has had another commit and two overlaps within this time. An overlap is an entry
+ * that is appended while an earlier one is uncommitted. A single overlap is often the leader's own bookkeeping.
+ */
 const BUSY_MS = 20;
 /** A busy leader waits this long for an append to carry the commit index. */
 const LINGER_MS = 2;
@@ -27,12 +32,25 @@ export class CommitNotices {
   #latestIndex = 0;
   /** The time at which `update` last saw the commit index rise. */
   #latestAt = -Infinity;
+  /** The log's last index at the latest overlap, and the times of that overlap and of the one before. */
+  #overlapIndex = 0;
+  #overlapAt = -Infinity;
+  #previousOverlapAt = -Infinity;
 
   /** Enables notices until the given time, and announces `commitIndex` without delay. */
   request(until: number, commitIndex: number): void {
     this.until = Math.max(this.until, until);
     this.#indexToAnnounce = this.#latestIndex = commitIndex;
     this.dueAt = Infinity;
+  }
+
+  /** @internal Looks for a new overlap in the leader's log, after an event. */
+  detectOverlap(now: number, commitIndex: number, lastIndex: number): void {
+    const uncommitted = lastIndex - commitIndex;
+    if (uncommitted < 2 || lastIndex === this.#overlapIndex) return;
+    this.#overlapIndex = lastIndex;
+    this.#previousOverlapAt = this.#overlapAt;
+    this.#overlapAt = now;
   }
 
   /** Records the leader's commit index after an event. Returns whether notices are on. */
@@ -48,8 +66,8 @@ export class CommitNotices {
 
     // An idle leader announces a new commit at once.
     if (commitIndex > this.#latestIndex) {
-      const isLeaderIdle = now - this.#latestAt >= BUSY_MS;
-      if (isLeaderIdle) this.#indexToAnnounce = commitIndex;
+      const isLeaderBusy = now - this.#latestAt < BUSY_MS && now - this.#previousOverlapAt < BUSY_MS;
+      if (!isLeaderBusy) this.#indexToAnnounce = commitIndex;
       this.#latestIndex = commitIndex;
       this.#latestAt = now;
     }

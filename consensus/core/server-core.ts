@@ -149,6 +149,7 @@ export class ServerCore<
 
     if (state.needsFlush && this.#flushesAfter(event)) this.flush(now);
 
+    state.notices.detectOverlap(now, state.commitIndex, state.log.lastIndex);
     const areNoticesOn = state.notices.update(now, state.commitIndex);
     if (areNoticesOn) this.#sendCommitNotices();
   }

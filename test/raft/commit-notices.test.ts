@@ -22,6 +22,12 @@ function write(cluster: Cluster, ms = 0): void {
   cluster.run(ms);
 }
 
+/** Proposes an entry while another one is uncommitted. */
+function overlap(cluster: Cluster): void {
+  cluster.propose(0, "earlier");
+  write(cluster);
+}
+
 /** Returns the servers that do not know the leader's commit index. */
 const behind = (cluster: Cluster): number[] =>
   cluster.all.filter((n) => cluster.commitIndex(n) < cluster.commitIndex(0));
@@ -66,11 +72,25 @@ describe.each([
     }
   });
 
+  test("a lone caller's commits are announced at once, however fast it writes, also after one overlap", () => {
+    const cluster = make();
+    announce(cluster);
+    overlap(cluster);
+    for (let i = 0; i < 100; i++) {
+      write(cluster, 0.5);
+      expect(behind(cluster)).toEqual([]);
+    }
+  });
+
   test("a busy leader lets its appends carry the commit index, and announces the last commit after 2 ms", () => {
     const cluster = make();
     announce(cluster);
-    write(cluster);
-    for (let i = 0; i < 100; i++) expect(requestsOf(cluster, () => write(cluster, 0.5))).toBe(4);
+    overlap(cluster);
+    // The leader stays busy between the overlaps.
+    for (let round = 0; round < 10; round++) {
+      overlap(cluster);
+      for (let i = 0; i < 10; i++) expect(requestsOf(cluster, () => write(cluster, 0.5))).toBe(4);
+    }
     expect(requestsOf(cluster, () => cluster.run(4))).toBe(4);
     expect(behind(cluster)).toEqual([]);
     write(cluster, 2);
