@@ -14,6 +14,7 @@ import { compareFailovers } from "./lib/failover.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
 import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package.js";
 import { measureRegions } from "./lib/regions.js";
+import { compareRestarts } from "./lib/restarts.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./lib/sides.js";
 import { isWorkload, mixesOf } from "./lib/ycsb.js";
@@ -41,8 +42,10 @@ const HELP = `npm run bench -- etcd [options]
                          or port, alone: the Go client on both sides, against kvraft's etcd port
                          or regions, alone: one client on each side, and nodes 30, 60 and 80 ms apart
                          or failover, alone: the gap after the leader is killed or frozen, once in each round
+                         or restart, alone: the slowest read on the etcd port in a rolling restart
                          or sale, alone: 64 buyers of one item, with increments and without; it needs no etcd
   --tls                  mutual TLS on all connections, as with Kubernetes; only for the parts port and failover
+  --callers 1,4          for the part port: the callers of one client that has all endpoints
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
@@ -64,6 +67,7 @@ const { values: options } = parseArgs({
     rival: { type: "string", default: "etcd" },
     parts: { type: "string" },
     tls: { type: "boolean", default: false },
+    callers: { type: "string", default: "1,4" },
     scale: { type: "string", default: "1" },
     loads: { type: "string", default: "256,256x256,64,1" },
     mixes: { type: "string" },
@@ -96,14 +100,19 @@ async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Tu
   return turns;
 }
 
+const median = (values: readonly number[]): number => percentile(values, 0.5);
+
+/** Returns each side's median of a figure, as "own / other". */
+function pairOf(turns: readonly Turn[], field: keyof SideFigures, digits: number): string {
+  return [0, 1]
+    .map((side) => median(turns.map((turn) => turn[side]![field] ?? NaN)))
+    .map((value) => (digits === 0 ? grouped(value) : value.toFixed(digits)))
+    .join(" / ");
+}
+
 function cellsOf(turns: readonly Turn[], cpu: keyof SideFigures = "cpuMicros"): string[] {
-  const median = (values: readonly number[]): number => percentile(values, 0.5);
   const ratios = turns.map(ratioOf);
-  const pair = (field: keyof SideFigures, digits: number): string =>
-    [0, 1]
-      .map((side) => median(turns.map((turn) => turn[side]![field] ?? NaN)))
-      .map((value) => (digits === 0 ? grouped(value) : value.toFixed(digits)))
-      .join(" / ");
+  const pair = (field: keyof SideFigures, digits: number): string => pairOf(turns, field, digits);
   const spread = `${percentile(ratios, 0.1).toFixed(2)} to ${percentile(ratios, 0.9).toFixed(2)}`;
   return [`${median(ratios).toFixed(2)} (${spread})`, pair("perSecond", 0), pair("p99Ms", 1), pair(cpu, 1)];
 }
@@ -134,12 +143,18 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
         await side.measure({ mix, clients: PORT_CLIENTS, connections: 3, spread: true }, seconds);
       }
     }
-    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs per operation", "CPU ratio"];
+    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs per operation", "CPU ratio", "median in ms"];
     const cellsFor = async (load: SideLoad): Promise<string[]> => {
       const turns = await measure(sides, load);
       const ratios = turns.map(([own, other]) => (other.nodeCpuMicros ?? NaN) / (own.nodeCpuMicros ?? NaN));
-      return [...cellsOf(turns, "nodeCpuMicros"), percentile(ratios, 0.5).toFixed(2)];
+      return [...cellsOf(turns, "nodeCpuMicros"), percentile(ratios, 0.5).toFixed(2), pairOf(turns, "medianMs", 2)];
     };
+    for (const clients of options.callers.split(",").map(Number)) {
+      const who = `${clients} ${clients === 1 ? "caller" : "callers"}, all endpoints`;
+      for (const mix of ["put", "get"] as const) {
+        yield [who, mix, ...(await cellsFor({ mix, clients, connections: 1, balanced: true }))];
+      }
+    }
     for (const [who, connections, spread] of [
       ["one connection to the leader", 1, false],
       ["a connection each, to all nodes", PORT_CLIENTS, true],
@@ -217,6 +232,17 @@ async function measureFailovers(): Promise<void> {
   console.log(describeHost());
 }
 
+async function measureRestarts(): Promise<void> {
+  const { rival, dir, rounds } = options;
+  if (options.tls) throw new Error("the part restart does not take --tls");
+  if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
+  mkdirSync(dir, { recursive: true });
+  const version = rival === "etcd" ? undefined : await loadRival(rival);
+  const describeHost = watchHost();
+  await printTable(compareRestarts(await loadPackage("kvraft", INSTALLED), version, dir, Number(rounds)));
+  console.log(describeHost());
+}
+
 async function measureSales(): Promise<void> {
   const { rival, dir, seconds, rounds } = options;
   if (rival !== "etcd" || options.tls) throw new Error("the part sale takes neither another --rival nor --tls");
@@ -228,7 +254,8 @@ async function measureSales(): Promise<void> {
 async function main(): Promise<void> {
   const { rival, dir } = options;
   const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
-    if (["regions", "failover", "sale"].includes(name)) throw new Error(`the part ${name} needs a run of its own`);
+    if (["regions", "failover", "restart", "sale"].includes(name))
+      throw new Error(`the part ${name} needs a run of its own`);
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;
@@ -268,6 +295,8 @@ if (options.parts === "regions") {
   await compareRegions();
 } else if (options.parts === "failover") {
   await measureFailovers();
+} else if (options.parts === "restart") {
+  await measureRestarts();
 } else if (options.parts === "sale") {
   await measureSales();
 } else {

@@ -34,10 +34,14 @@ export interface SideLoad {
   readonly connections: number;
   /** Whether the connections go to all nodes in turn instead. Only the Go client supports this. */
   readonly spread?: boolean;
+  /** Whether one Go client has all endpoints instead, and sends its calls to them in turn. */
+  readonly balanced?: boolean;
 }
 
 export interface SideFigures {
   readonly perSecond: number;
+  /** Only the Go client's loads report the median. */
+  readonly medianMs?: number;
   readonly p99Ms: number;
   /** The CPU time per operation in microseconds, for all nodes and the load generator together. */
   readonly cpuMicros: number;

@@ -67,6 +67,7 @@ export interface EtcdLoad {
   readonly clients: number;
   readonly connections: number;
   readonly spread?: boolean;
+  readonly balanced?: boolean;
   readonly seconds?: number;
   readonly leader?: number;
   readonly valueBytes?: number;
@@ -175,10 +176,10 @@ export class EtcdCluster {
     return JSON.parse(await this.#nextLine()) as Gap;
   }
 
-  /** Kills the server `id`, unless it has exited, and starts it again. */
-  async restart(id: number): Promise<void> {
+  /** Stops the server `id`, unless it has exited, and starts it again. */
+  async restart(id: number, signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
     const { running, start } = this.#servers;
-    await running[id - 1]?.kill();
+    await running[id - 1]?.kill(signal);
     running[id - 1] = await start(id - 1);
   }
 

@@ -40,11 +40,12 @@ type request struct {
 	Clients     int
 	Connections int  // The clients share this many connections to the leader.
 	Spread      bool // The connections go to all members in turn instead.
+	Balanced    bool // One client has all endpoints instead, and sends its calls to them in turn.
 	Seconds     float64
 	Leader      int // If it is set, the member at this position, from 1, becomes the leader first.
 	ValueBytes  int // If it is set, it replaces the usual size.
 	IntervalMs  int // If it is set, each client begins its calls this far apart.
-	// Only the part "expiry" uses these two.
+	// The part "expiry" uses these two, and "fill" the first.
 	Keys, KeysPerLease int
 	// If it is set, the clients run this workload of YCSB.
 	Workload *workload
@@ -80,12 +81,12 @@ func (c *connection) session(i int) *concurrency.Session {
 // It is nil without TLS.
 var tlsConfig *tls.Config
 
-// A pool holds the open connections to each endpoint.
+// A pool holds the open connections to each endpoint, or to several that are separated by commas.
 type pool map[string][]*connection
 
 func (p pool) connect(endpoint string, count int) []*connection {
 	for len(p[endpoint]) < count {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, TLS: tlsConfig})
+		client, err := clientv3.New(clientv3.Config{Endpoints: strings.Split(endpoint, ","), TLS: tlsConfig})
 		must(err)
 		p[endpoint] = append(p[endpoint], &connection{client, map[int]*concurrency.Session{}})
 	}
@@ -238,6 +239,19 @@ func calls(ctx context.Context, connections []*connection, r request) figures {
 	return summarize(all, len(all), r.duration(), count)
 }
 
+// Puts r.Keys different keys.
+func fill(ctx context.Context, connections []*connection, r request) figures {
+	fmt.Println("begin")
+	inParallel(r.Clients, func(first int) {
+		for i := first; i < r.Keys; i += r.Clients {
+			_, err := connections[0].Put(ctx, fmt.Sprintf("bench%04d", i), value)
+			must(err)
+		}
+	})
+	fmt.Println("end")
+	return figures{Operations: r.Keys}
+}
+
 func (r request) duration() time.Duration {
 	return time.Duration(r.Seconds * float64(time.Second))
 }
@@ -302,6 +316,8 @@ func main() {
 			run = lockQueue
 		case "expiry":
 			run = expiry
+		case "fill":
+			run = fill
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout+2*r.duration())
 		if r.Leader > 0 {
@@ -320,6 +336,9 @@ func main() {
 				n := i / len(endpoints)
 				connections = append(connections, open.connect(endpoints[i%len(endpoints)], n+1)[n])
 			}
+		}
+		if r.Balanced {
+			connections = open.connect(strings.Join(endpoints, ","), 1)
 		}
 		result := run(ctx, connections, r)
 		_, term := open.leader(ctx, endpoints)
