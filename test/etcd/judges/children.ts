@@ -49,7 +49,7 @@ export class Child extends LaunchedChild {
     const [command = file, ...rest] = [...wrapper, file, ...args];
     // The programs talk only to loopback, and must not pick up the user's own cluster or proxy from the environment.
     const inherited = Object.entries(process.env).filter(
-      ([key]) => !/^(ETCD|KVRAFT|PATRONI|PG|KUBE)|_proxy$/i.test(key),
+      ([key]) => !/^(ETCD|KVRAFT|PATRONI|PG|KUBE|VAULT|TRAEFIK|WEED)|_proxy$/i.test(key),
     );
     const variables = { ...Object.fromEntries(inherited), GOGC: GO_HEAP_GROWTH_PERCENT, ...env };
     super(command, rest, { name, cwd, input, env: variables, hasGroup: true });

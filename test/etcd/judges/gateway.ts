@@ -7,7 +7,8 @@ import type { TransportTls } from "../../../transport/index.js";
 
 /** A caller's certificate and token. An open cluster needs neither. */
 export interface Identity {
-  readonly tls?: TransportTls;
+  /** A caller with a password has only `ca`. */
+  readonly tls?: Partial<TransportTls>;
   readonly token?: string;
 }
 

@@ -42,12 +42,29 @@ async function consecutivePorts(count: number): Promise<number[]> {
   return ports.every((port, i) => port === (ports[0] as number) + i) ? ports : consecutivePorts(count);
 }
 
+/** Runs a printed `kvraft cluster` command, which may begin with variables. */
+async function startCluster(command: string): Promise<Child> {
+  const script = `exec env ${command.trim()} --port 0`;
+  const child = new Child(bash, ["-c", script], { name: "kvraft cluster", cwd, env, orphanSignal: "TERM" });
+  await child.prints("Ctrl-C stops it");
+  return child;
+}
+
+/** Writes `ca.pem` of a new authority, and for each entry `FILE.pem` and `FILE.key` with the entry's names. */
+function writeCertificates(namesByFile: Record<string, [string, ...string[]]>): void {
+  const authority = new Authority("judges");
+  writeFileSync(join(cwd, "ca.pem"), authority.certificate);
+  for (const [file, names] of Object.entries(namesByFile)) {
+    const { cert, key } = authority.issue(...names);
+    writeFileSync(join(cwd, `${file}.pem`), cert);
+    writeFileSync(join(cwd, `${file}.key`), key, { mode: 0o600 });
+  }
+}
+
 beforeAll(async () => {
   const ports = await consecutivePorts(3);
   page = readText("docs/use/etcd.md").replace(/\b23(79|80|81)\b/g, (port) => String(ports[Number(port) - 2379]));
-  const start = `exec ${blocks("Start", "bash")[0].trim()} --port 0`;
-  cluster = new Child(bash, ["-c", start], { name: "kvraft cluster", cwd, env, orphanSignal: "TERM" });
-  await cluster.prints("Ctrl-C stops it");
+  cluster = await startCluster(blocks("Start", "bash")[0]);
   return () => cluster.kill("SIGTERM");
 });
 
@@ -94,13 +111,7 @@ test("users", async () => {
 });
 
 test("TLS", async () => {
-  const authority = new Authority("judges");
-  const files = { node1: authority.issue("1", "127.0.0.1"), web: authority.issue("web") };
-  writeFileSync(join(cwd, "ca.pem"), authority.certificate);
-  for (const [name, { cert, key }] of Object.entries(files)) {
-    writeFileSync(join(cwd, `${name}.pem`), cert);
-    writeFileSync(join(cwd, `${name}.key`), key, { mode: 0o600 });
-  }
+  writeCertificates({ node1: ["1", "127.0.0.1"], web: ["web"] });
   // The page's node uses the etcd port of the cluster above.
   await cluster.kill("SIGTERM");
   const [port] = await freePorts(1);
@@ -108,4 +119,12 @@ test("TLS", async () => {
   const node = new Child(bash, ["-c", `exec ${serve.replace("7001", String(port))}`], { name: "node 1", cwd, env });
   await node.prints("listens on");
   expect(await node.until("a client with a certificate can write", () => shell(put))).toBe("OK\n");
+  await node.kill();
+});
+
+test("TLS with only a password, set by variables of `kvraft cluster`", async () => {
+  writeCertificates({ etcd: ["127.0.0.1"] });
+  const [start, put] = blocks("TLS with only a password", "bash") as [string, string];
+  cluster = await startCluster(start);
+  expect(await cluster.until("a client with a password can write", () => shell(put))).toBe("OK\n");
 });

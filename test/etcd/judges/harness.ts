@@ -76,6 +76,7 @@ export class Cluster extends LocalCluster {
         electionTimeout: ELECTION_TIMEOUT,
         ...hold,
         ...this.credentialsOf(i + 1),
+        ...this.portSettings(),
       });
     }
     await this.restart(...this.ids);
@@ -84,6 +85,11 @@ export class Cluster extends LocalCluster {
 
   /** Returns the settings with which a node authenticates. */
   protected credentialsOf(_id: number): Partial<NodeConfig> {
+    return {};
+  }
+
+  /** Returns further settings of the etcd port. */
+  protected portSettings(): Partial<NodeConfig> {
     return {};
   }
 

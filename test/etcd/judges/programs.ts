@@ -29,6 +29,9 @@ const INSTALL = {
   postgres: apt("postgresql"),
   psql: apt("postgresql"),
   setpriv: apt("util-linux"),
+  traefik: INSTALLER,
+  vault: INSTALLER,
+  weed: INSTALLER,
 } as const;
 
 const missing = (what: string, install: string): Error => new Error(`${what} is missing. Install it: ${install}`);

@@ -91,6 +91,8 @@ export class CertificateCluster extends SecuredCluster {
 /** A secret without TLS: a caller logs in with its password. */
 export class PasswordCluster extends SecuredCluster {
   readonly #secret = randomUUID();
+  /** What a caller needs besides its token. */
+  protected readonly trust: Identity = {};
 
   static async start(options: ClusterOptions = {}): Promise<PasswordCluster> {
     return new PasswordCluster(await Cluster.place()).begin(options);
@@ -101,16 +103,32 @@ export class PasswordCluster extends SecuredCluster {
   }
 
   override rootOn(url: string): Promise<Identity> {
-    return logIn(url, "root", this.#secret);
+    return this.#logIn(url, "root", this.#secret);
   }
 
   override async addUser(name: string, prefixes: readonly string[]): Promise<Identity & { password: string }> {
     const password = (await this.setUser(name, prefixes)) as string;
-    return { password, ...(await eventually(`${name} logs in`, () => logIn(this.urlOf(1), name, password))) };
+    return { password, ...(await eventually(`${name} logs in`, () => this.#logIn(this.urlOf(1), name, password))) };
+  }
+
+  async #logIn(url: string, name: string, password: string): Promise<Identity> {
+    const { token } = await gateway<{ token: string }>(url, "auth/authenticate", { name, password }, this.trust);
+    return { ...this.trust, token };
   }
 }
 
-async function logIn(url: string, name: string, password: string): Promise<Identity> {
-  const { token } = await gateway<{ token: string }>(url, "auth/authenticate", { name, password });
-  return { token };
+/** A secret, and TLS on the etcd port: a caller has no certificate, and logs in with its password. */
+export class TlsPasswordCluster extends PasswordCluster {
+  readonly authority = new Authority("judges");
+  protected override readonly scheme = "https";
+  protected override readonly trust = { tls: { ca: this.authority.certificate } };
+
+  static override async start(options: ClusterOptions = {}): Promise<TlsPasswordCluster> {
+    return new TlsPasswordCluster(await Cluster.place()).begin(options);
+  }
+
+  protected override portSettings(): Partial<NodeConfig> {
+    const { cert, key } = this.authority.issue("etcd", "127.0.0.1");
+    return { etcdTls: { cert, key }, etcdAllowPassword: true };
+  }
 }
