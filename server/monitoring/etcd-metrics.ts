@@ -1,5 +1,5 @@
 // Exports Prometheus metrics under etcd's names, for the group that a node serves through etcd's API, so that etcd's
-// alert rules and dashboards work unchanged.
+// alert rules work unchanged. That is not promised for etcd's dashboards.
 
 import type { EtcdStatus, GroupStatus, NodeStatus } from "../protocol/status.js";
 import { fullness, type StoreStatus } from "../protocol/store-status.js";

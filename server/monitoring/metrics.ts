@@ -228,7 +228,7 @@ export class NodeMetrics {
   /** The poll of the peers that is in flight. Scrapes need no authentication, so concurrent ones share it. */
   #polling: Promise<readonly Sample[]> | undefined;
   #failuresTolerated: number | null = null;
-  /** The metrics that have etcd's names, for dashboards that were made for etcd. */
+  /** The metrics that have etcd's names, for etcd's alert rules. */
   readonly #etcdNamed: EtcdMetrics | undefined;
 
   /** `readCluster` returns the status of every node. `etcdGroup` also gets metrics under etcd's names. */
