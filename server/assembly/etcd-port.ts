@@ -22,6 +22,7 @@ type EtcdParts = StatusParts &
   Pick<
     NodeParts,
     | "logger"
+    | "shutdown"
     | "group"
     | "clients"
     | "access"
@@ -59,14 +60,16 @@ export async function loadEtcdPort(
 
     // 1. Describe the members, for etcd's MemberList.
     const group = parts.group(etcd.group);
-    const others = new EtcdMembers(parts.peers, group.name);
+    const others = new EtcdMembers(parts, group.name);
     const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, hasTls);
     const members = async (): Promise<HostMember[]> => {
       await others.refresh();
       // This node's own URL needs the bound port, so it waits for the front that step 3 opens.
       const urls = { ...others.urls, [parts.id]: urlOf(await frontOpened) };
-      // `complete` fills in the addresses that the committed member list lacks.
-      const list = parts.peers.complete(group.raft.members().committed, parts.transport.advertised);
+      // Until a restarted node hears from a leader, it knows of no commit after its snapshot, so its committed list may
+      // be from long ago. `complete` fills in the addresses that a list lacks.
+      const { committed, latest } = group.raft.members();
+      const list = parts.peers.complete(group.service.isCurrent ? committed : latest, parts.transport.advertised);
       return list.members.map(({ id, isVoter, address }) => {
         const peerUrl = address === "" ? undefined : `kvraft://${address}`;
         return { id, isVoter, peerUrl, clientUrl: urls[id] };
@@ -145,7 +148,7 @@ export async function loadEtcdPort(
         evictedRevisions: server.store.evictedRevisions,
         historyLimit: historyLimitOf(etcd),
         calls: front.calls(),
-        peerUrls: others.urls,
+        peerUrls: others.freshUrls,
       }),
       warmUp: front.warmUp,
       compactPeriodically: front.compactPeriodically,

@@ -2,7 +2,7 @@
 // incarnation. It also records the incarnations of the peers, the newest log file of each group, and where that file
 // ended at the last clean stop. With these a node detects that it was started on the wrong directory, that log files
 // are missing or cut short, or that a peer has lost its data. See admission.ts. The file also holds the membership
-// state; see ../membership/README.md.
+// state (../membership/README.md), and the peers' etcd URLs (../assembly/etcd-members.ts).
 //
 // A node that starts with `replaceLostData` and finds damaged files replaces its data in three steps:
 //
@@ -32,7 +32,7 @@ import {
   witnessIn,
   write,
 } from "./identity-file.js";
-import type { Content, StoredContent } from "./identity-file.js";
+import type { Content, EtcdUrls, StoredContent } from "./identity-file.js";
 
 export { WrongDirectoryError } from "./identity-file.js";
 
@@ -285,6 +285,16 @@ export class Identity {
   /** Persists that the cluster has reached a version. @throws as `advance` */
   recordVersion(clusterVersion: number): Promise<void> {
     return this.#enqueue(() => this.#update({ ...this.#content, clusterVersion }));
+  }
+
+  /** @internal */
+  get etcdUrls(): EtcdUrls | undefined {
+    return this.#content.etcdUrls;
+  }
+
+  /** @internal @throws as `advance` */
+  recordEtcdUrls(etcdUrls: EtcdUrls): Promise<void> {
+    return this.#enqueue(() => this.#update({ ...this.#content, etcdUrls }));
   }
 
   /**

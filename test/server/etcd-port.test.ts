@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
 
 import { bounded } from "../../etcd/front.js";
-import { restore } from "../../server/index.js";
+import { backupFromDirectory, restore } from "../../server/index.js";
 import { collect } from "../harness/backups.js";
 import { base64, EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { scratch } from "../harness/process/nodes.js";
@@ -147,6 +147,29 @@ describe("a node's port for etcd's API", () => {
     await cluster.stop(3);
     await cluster.nodes.start(3);
     await expectUrls(2, urls.with(2, ""));
+  });
+
+  // A limited user's login would wait for a majority, by which time the node has met its peers.
+  test("lists the URLs of all members to root if it starts alone, but not after a restore", async () => {
+    const secret = "the secret of the nodes";
+    const cluster = await EtcdNodes.start(3, { secret });
+    const urls = [1, 2, 3].map((id) => cluster.url(id));
+    const urlsForRoot = async (nodes: EtcdNodes): Promise<string[]> => {
+      const { token } = await nodes.post<{ token: string }>(1, "auth/authenticate", { name: "root", password: secret });
+      const { members } = await nodes.post<MemberList>(1, "cluster/member/list", { linearizable: true }, token);
+      return members.flatMap(({ clientURLs = [] }) => clientURLs);
+    };
+    await until(WAIT_MS, "node 1 lists all URLs", async () => (await urlsForRoot(cluster)).length === 3);
+    await cluster.node(1).clerk.put("k", "v");
+    for (const id of [3, 2, 1]) await cluster.stop(id);
+    const backup = await collect(backupFromDirectory(join(cluster.nodes.dataDir, "node-1")));
+    await cluster.start(1);
+    expect(await urlsForRoot(cluster)).toEqual(urls);
+
+    const restored = await EtcdNodes.prepare(3, { secret });
+    await restore(backup, { dataDir: restored.nodes.dataDir, nodes: restored.nodes.addresses });
+    await restored.start(1);
+    expect(await urlsForRoot(restored)).toEqual([restored.url(1)]);
   });
 
   test("lists a learner, with the cluster id that a restore has changed", async () => {
