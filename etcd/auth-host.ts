@@ -3,6 +3,7 @@
 
 import type { X509Certificate } from "node:crypto";
 
+import type { Touched } from "../kvraft/internal.js";
 import type { Caller } from "../labrpc/internal.js";
 import type { Keyring, User } from "../transport/index.js";
 
@@ -39,6 +40,10 @@ export interface AuthHost {
   operate<T>(caller: Caller, what: string, act: () => Promise<T>): Promise<T>;
   /** Writes to the audit log if the caller is an operator. */
   logLogin?(caller: Caller): void;
-  /** Writes to the audit log, at a limited rate. */
-  logDenial(caller: Partial<Caller>, what: string): void;
+  /**
+   * Writes to the audit log, at a limited rate. The line names the command that grants `lack` to the user `grantee`,
+   * who is the caller by default. `lack` has the missing prefixes as text, or is "lease" if any prefix to write would
+   * do.
+   */
+  logDenial(caller: Partial<Caller>, what: string, lack?: Touched | "lease", grantee?: string): void;
 }

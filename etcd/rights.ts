@@ -4,7 +4,7 @@
 // The rules are those of the native port (server/users/access.ts and kvraft/server/lease-guard.ts). A user's prefixes
 // are text, and keys are bytes, so the prefixes are converted to bytes.
 
-import { fromByteString, toByteString, type ByteString } from "../kvraft/internal.js";
+import { fromByteString, toByteString, type ByteString, type Touched } from "../kvraft/internal.js";
 import type { Caller } from "../labrpc/internal.js";
 import { isWellFormed, KvraftError, timeOfDay } from "../runtime/index.js";
 import { clientOf, verifiersOf, type Secret } from "../transport/index.js";
@@ -57,6 +57,23 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
   for (const prefix of prefixes) if (key.startsWith(prefix.start)) return prefix;
   return undefined;
 }
+
+/** Returns the prefix that a user needs for a range: the start of `key`, up to where it differs from `rangeEnd`. */
+function prefixCovering(key: ByteString, rangeEnd: ByteString): ByteString {
+  if (rangeEnd === "") return key;
+  if (rangeEnd === "\0") return "";
+  let shared = 0;
+  while (shared < key.length && key[shared] === rangeEnd[shared]) shared++;
+  // The range of a prefix, such as "a/" to "a0", ends just after the first byte that differs.
+  const longer = key.slice(0, shared + 1);
+  return rangeEnd <= endOf(longer) ? longer : key.slice(0, shared);
+}
+
+const lackOf = (right: Right, prefix: ByteString): Touched => ({
+  read: [],
+  write: [],
+  [right]: [fromByteString(prefix)],
+});
 
 const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
@@ -117,7 +134,8 @@ export class CallerRights implements Rights {
   check(right: Right, key: ByteString, rangeEnd: ByteString): void {
     this.#checkSecret();
     if (this.#identity.user === null || this.#permits(right, key, rangeEnd)) return;
-    this.#deny(`${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`);
+    const what = `${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`;
+    this.#deny(what, lackOf(right, prefixCovering(key, rangeEnd)));
   }
 
   /** In etcd's notation, a `rangeEnd` of "" means the single key, and "\0" means all keys from `key` on. */
@@ -130,7 +148,7 @@ export class CallerRights implements Rights {
 
   checkGrant(): void {
     this.#checkSecret();
-    if (this.#identity.user !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
+    if (this.#identity.user !== null && this.#prefixes("write").length === 0) this.#deny("open a lease", "lease");
   }
 
   /**
@@ -176,13 +194,15 @@ export class CallerRights implements Rights {
       let key = lease.keyFrom("");
       while (key !== undefined) {
         const prefix = prefixAround(prefixes, key);
-        if (prefix === undefined) this.#deny(`${right} ${shown(key)}, a key of lease ${id}`);
+        if (prefix === undefined) this.#deny(`${right} ${shown(key)}, a key of lease ${id}`, lackOf(right, key));
         key = lease.keyFrom(prefix.end);
       }
     }
 
     const denied = this.#keyDeniedTo(lease.owner, attaching);
-    if (denied !== undefined) this.#deny(`attach ${shown(denied)} to lease ${id}, whose owner may not write that key`);
+    if (denied === undefined) return;
+    const what = `attach ${shown(denied)} to lease ${id}, whose owner may not write that key`;
+    this.#deny(what, lackOf("write", denied), lease.owner);
   }
 
   /**
@@ -272,8 +292,10 @@ export class CallerRights implements Rights {
     return keys.find((key) => prefixAround(prefixes, key) === undefined);
   }
 
-  #deny(what: string): never {
-    this.#host.logDenial(this.#caller, what);
+  #deny(what: string, lack?: Touched | "lease", grantee?: string): never {
+    // No grant helps a caller whose credential has ended.
+    const hasEnded = this.#identity.user !== null && this.#record === undefined;
+    this.#host.logDenial(this.#caller, what, hasEnded ? undefined : lack, grantee);
     throw etcdError("permissionDenied");
   }
 }

@@ -158,9 +158,13 @@ function logSuppressed({ log, text, details, lines }: Kind): void {
   if (count > 0) log({ ...details, count }, `${text}: ${count} more times within a minute`);
 }
 
-/** Returns a copy of `details` with long strings and errors truncated. */
+/**
+ * Returns a copy of `details` with long strings and errors truncated. A `remedy` stays whole, because a truncated
+ * command would do something else. The code that writes it bounds its length.
+ */
 function shortened(details: object): object {
-  return Object.fromEntries(Object.entries(details).map(([name, value]) => [name, shortenedValue(value)]));
+  const entries = Object.entries(details);
+  return Object.fromEntries(entries.map(([name, value]) => [name, name === "remedy" ? value : shortenedValue(value)]));
 }
 
 function shortenedValue(value: unknown): unknown {

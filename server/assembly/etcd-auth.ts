@@ -26,6 +26,6 @@ export function authHostOf({
     users,
     operate: (caller, what, act) => access.operate(caller, what, act),
     logLogin: (caller) => access.audit.recordLogin(caller, "etcd"),
-    logDenial: (caller, what) => access.logDenial(caller, what),
+    logDenial: (caller, what, lack, grantee) => access.logDenial(caller, what, lack, grantee),
   };
 }

@@ -53,9 +53,9 @@ export class AuditLog {
     if (caller.role === "operator") this.record(caller, `log in on the ${port} port`);
   }
 
-  /** The role of a caller that has failed to authenticate is unknown. */
-  recordDenial(caller: Partial<Caller>, what: string): void {
-    this.#denials.warn(detailsOf(caller), `denied: ${what}`);
+  /** The role of a caller that has failed to authenticate is unknown. `remedy` says how to grant the missing right. */
+  recordDenial(caller: Partial<Caller>, what: string, remedy?: string): void {
+    this.#denials.warn({ ...detailsOf(caller), ...(remedy !== undefined && { remedy }) }, `denied: ${what}`);
   }
 
   /** Logs the counts of suppressed denials, and cancels their timer. */

@@ -13,7 +13,7 @@ import { NotPermittedError } from "../../service/internal.js";
 import { quote, type Logger } from "../../transport/index.js";
 import { AuditLog } from "../audit/audit-log.js";
 import type { UserRecord } from "../protocol/admin.js";
-import { adviceFor, adviceForLease } from "./grant-advice.js";
+import { adviceFor, adviceForLease, remedyInLog, type Lack } from "./grant-advice.js";
 import type { UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
@@ -64,7 +64,7 @@ export class Access {
       name === "" ? "" : this.users.find(name)?.write.find((each) => key.startsWith(each)),
     operator: (caller) => {
       if (caller.role === "node" || this.isOperator(caller)) return null;
-      this.logDenial(caller, "manage shards");
+      this.logDenial(caller, "manage shards", "operator");
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
     // The users that may write. The leader revokes the empty leases of all others.
@@ -198,7 +198,7 @@ export class Access {
 
     await this.untilCurrent();
     if (this.isOperator(caller)) return;
-    this.logDenial(caller, what);
+    this.logDenial(caller, what, "operator");
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
   }
 
@@ -224,15 +224,19 @@ export class Access {
     return role === "operator" && (name === "" || this.users.find(name)?.role === "operator");
   }
 
-  /** Records a denied request in the audit log. The role of a caller that has failed to authenticate is unknown. */
-  logDenial(caller: Partial<Caller>, what: string): void {
-    this.audit.recordDenial(caller, what);
+  /**
+   * Records a denied request in the audit log, with the command that grants `lack` to the user `grantee`. The role of a
+   * caller that has failed to authenticate is unknown.
+   */
+  logDenial(caller: Partial<Caller>, what: string, lack?: Lack, grantee: string = caller.name ?? ""): void {
+    const user = this.users.find(grantee);
+    this.audit.recordDenial(caller, what, user && lack && remedyInLog(user, lack));
   }
 
   /** A lease takes space in the store, and is of no use to a user that cannot attach a key to it. */
   #leaseDenial(caller: Caller): string | null {
     if (!isUser(caller) || mayWrite(this.users.find(caller.name))) return null;
-    this.logDenial(caller, "open a lease");
+    this.logDenial(caller, "open a lease", "lease");
     return `${nameOf(caller)} may not open a lease, because it may write no key; ${adviceForLease(caller.name)}`;
   }
 
@@ -249,7 +253,7 @@ export class Access {
       const key = firstKeyOutside(prefixes, touched[right]);
       if (key === undefined) continue;
       const shown = quote(key);
-      this.logDenial(caller, `${right} ${shown}`);
+      this.logDenial(caller, `${right} ${shown}`, touched);
       return `${nameOf(caller)} may not ${right} ${shown}${user ? adviceFor(user, key, touched) : ""}`;
     }
     return null;

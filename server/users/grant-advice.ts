@@ -1,5 +1,5 @@
-// Writes the remedy in a NOT_PERMITTED error (access.ts): a `kvraft user add --grant` command that keeps the user's
-// rights, and adds only what the call needs.
+// Writes the remedy in a NOT_PERMITTED error and in the log's line about a denial (access.ts): a `kvraft user add
+// --grant` command that keeps the user's rights, and adds only what the call needs.
 
 import { JOBS, LOCKS, type Touched } from "../../kvraft/internal.js";
 import { flagWords, shell } from "../../runtime/index.js";
@@ -8,6 +8,12 @@ import type { UserRecord } from "../protocol/admin.js";
 
 /** A prefix that can be shown in a command. A comma would split it into two shorter ones, which grant more. */
 const TYPABLE = /^[^,\p{C}\p{Zl}\p{Zp}]{1,100}$/u;
+/**
+ * A prefix that can be shown in a command in the log. JSON doubles the backslash with which a shell escapes a quote, so
+ * in a command that is copied from the raw line, the rest of such a key would be code. These characters need no escape.
+ */
+const LOGGABLE = /^[\p{L}\p{M}\p{N} _/.:=@+#~*|(){}[\]-]{1,100}$/u;
+const RIGHTS = ["read", "write"] as const;
 /** A command adds at most this many prefixes for each right, so that it stays readable. */
 const MAX_ADVISED = 8;
 
@@ -20,15 +26,25 @@ const rootOf = (key: string): string | undefined =>
 const prefixFor = (key: string): string => (rootOf(key) ? key.slice(0, key.lastIndexOf("/") + 1) : key);
 
 /** Returns the flag that adds those of `keys` which the `held` prefixes do not cover, or no words if there are none. */
-function flagFor(right: string, keys: readonly string[], held: readonly string[]): string[] {
+function flagFor(right: string, keys: readonly string[], held: readonly string[], showable: RegExp): string[] {
   const lacking = keys.filter((key) => !held.some((each) => key.startsWith(each))).map(prefixFor);
   const added: string[] = [];
   for (const prefix of [...new Set(lacking)].slice(0, MAX_ADVISED).toSorted()) {
     // The flag drops the blanks after a comma.
-    const fits = TYPABLE.test(prefix) && (added.length === 0 || !/^\s/.test(prefix));
+    const fits = showable.test(prefix) && (added.length === 0 || !/^\s/.test(prefix));
     if (fits && !added.some((each) => prefix.startsWith(each))) added.push(prefix);
   }
   return lacking.length === 0 ? [] : flagWords(`--${right}`, added.join(",") || "PREFIX");
+}
+
+/** Returns the flags that add what `user` lacks for a request. `showable` matches the prefixes that they may name. */
+function flagsFor(user: UserRecord, touched: Touched, showable: RegExp): string[] {
+  // A write to a wait queue belongs to a lock or job, which reads that queue too.
+  const used = { read: [...touched.read, ...touched.write.filter(rootOf)], write: touched.write };
+  return RIGHTS.flatMap((right) => {
+    const lacksAllKeys = used[right].includes("") && !user[right].includes("");
+    return lacksAllKeys ? [`--${right}-all`] : flagFor(right, used[right], user[right], showable);
+  });
 }
 
 /** Returns the end of the message that denies `key` to a request, beginning with its punctuation. */
@@ -36,10 +52,7 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
   if (key === "") return ", which stands for all keys; stay within the user's prefixes";
   const root = rootOf(key);
   const prefix = prefixFor(key);
-  // A write to a wait queue belongs to a lock or job, which reads that queue too.
-  const used = { read: [...touched.read, ...touched.write.filter(rootOf)], write: touched.write };
-  const flags = (["read", "write"] as const).flatMap((right) => flagFor(right, used[right], user[right]));
-  const remedy = grant(user.name, flags);
+  const remedy = grant(user.name, flagsFor(user, touched, TYPABLE));
   // Most keys are generated, so a grant of just this one would let the next call fail again.
   if (root === undefined && user.name !== DEFAULT_USER) {
     return `; a grant is a prefix, so shorten it to cover similar keys; ${remedy}`;
@@ -52,6 +65,17 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
 
 /** Returns the remedy for a user that may write no key. */
 export const adviceForLease = (name: string): string => grant(name, ["--write", "PREFIX"]);
+
+/** What a user lacks: the rights to these keys or prefixes, the right to write any key, or the operator role. */
+export type Lack = Touched | "lease" | "operator";
+
+/** Returns the remedy for the log, or undefined if the user has all that is needed. */
+export function remedyInLog(user: UserRecord, lack: Lack): string | undefined {
+  if (lack === "lease") return adviceForLease(user.name);
+  if (lack === "operator") return user.role === "operator" ? undefined : grant(user.name, ["--role", "operator"]);
+  const flags = flagsFor(user, lack, LOGGABLE);
+  return flags.length === 0 ? undefined : grant(user.name, flags);
+}
 
 function grant(name: string, flags: readonly string[]): string {
   if (name === DEFAULT_USER) {

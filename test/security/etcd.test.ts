@@ -225,7 +225,10 @@ describe("permissions hold for every call of etcd's API", { tags: "slow" }, () =
     watch.send({ createRequest: { key: "a/", rangeEnd: "\0", startRevision: 1 } });
     expect(await watch.next()).toMatchObject(CANCELED);
     expect(await keys()).toEqual(before);
-    expect(lines).toContain('denied: read "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1"}');
+    expect(lines).toContain(
+      'denied: read "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1",' +
+        '"remedy":"an operator can allow it: kvraft user add web --grant --read a0"}',
+    );
 
     await root.call("moveLeader", { targetId: 1 });
     const { id } = await web.call("leaseGrant", { ttl: 60 });
