@@ -1,17 +1,20 @@
 // @module-tag slow
 
-import { readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
 import { shellWord } from "../../../runtime/index.js";
 import type { NodeStatus } from "../../../server/index.js";
+import { prepareDirectory } from "../../../tools/cli/cluster/plan.js";
 import { Child } from "../../../tools/launcher/index.js";
+import { fileOf, message, Model } from "../../etcd/snapshot/files.js";
 import { needs } from "../../harness/platform.js";
-import { kvraft } from "../../harness/process/command-line.js";
+import { argumentsOf, kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 import { Program, PROGRAM } from "../../harness/process/processes.js";
+import { Authority } from "../../transport/certificates.js";
 
 const put = (dataDir: string) =>
   kvraft(["put", "key", "value", "--config", join(dataDir, "cluster.json"), "--timeout", "60s"]);
@@ -87,4 +90,125 @@ test("kvraft cluster outlives SIGHUP in an open terminal, and stops when that cl
   expect(logOf(dataDir)).toContain('"why":"SIGTERM"');
   // The last lines of output are lost with the terminal, which the exit code 6 reports.
   expect(exitCode()).toMatch(/^[06]\n$/);
+});
+
+/** Starts a cluster of one node, and resolves once it is up. */
+async function startAlone(dataDir: string, flags: string[] = [], variables = {}) {
+  const args = ["cluster", "--data-dir", dataDir, "--size", "1", "--port", "0", ...flags];
+  const program = new Program(args, { env: { ...process.env, ...variables } });
+  const { http } = await program.event(({ event }) => event === "node");
+  await program.event(({ event }) => event === "ready");
+  const stop = async (): Promise<void> => {
+    program.signal("SIGINT");
+    expect(await program.ended).toBe(0);
+  };
+  return { program, http, stop, config: ["--config", join(dataDir, "cluster.json"), "--timeout", "60s"] };
+}
+
+function addSettings(file: string, settings: object): void {
+  writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, "utf8")), ...settings }));
+}
+
+test("kvraft cluster warns of a setting that it drops, and the variable that it names does the job", async () => {
+  const dataDir = scratch();
+  await (await startAlone(dataDir, ["--etcd-port", "0"])).stop();
+  addSettings(join(dataDir, "node-1.json"), { historyRetention: "1h" });
+  const warned = await startAlone(dataDir);
+  await warned.stop();
+  const [, variable] = /node-1\.json.*\n {2}"historyRetention": set (\w+) instead/.exec(warned.program.stderr)!;
+
+  const { program, http, stop } = await startAlone(dataDir, ["--log-level", "warn"], { [variable]: "1h" });
+  const { etcd } = (await (await fetch(`http://${http}/status`)).json()) as NodeStatus;
+  expect(etcd!.historyLimit).toBe("historyRetention");
+  await stop();
+  expect(program.stderr).not.toContain("rewritten");
+});
+
+test("kvraft cluster warns of a setting that it drops when the members change", async () => {
+  const dataDir = scratch();
+  const program = new Program(["cluster", "--data-dir", dataDir, "--port", "0"]);
+  await program.event(({ event }) => event === "ready");
+  addSettings(join(dataDir, "node-1.json"), { maxKeys: 5, "mis\nspelt": 1 });
+  expect(await put(dataDir)).toMatchObject({ code: 0 });
+  const config = ["--config", join(dataDir, "cluster.json"), "--timeout", "60s"];
+  expect(await kvraft(["member", "remove", "3", ...config])).toMatchObject({ code: 0 });
+  const { id, text } = await program.event(({ event, text }) => event === "warning" && /rewritten/.test(text));
+  expect([id, ...text.split("\n").slice(1)]).toEqual([
+    1,
+    expect.stringContaining('"maxKeys": set KVRAFT_MAX_KEYS instead'),
+    '  "mis\\nspelt": no variable sets it',
+  ]);
+  program.signal("SIGINT");
+  await program.ended;
+});
+
+test("the warning covers nested, deprecated and changed settings in each group, and shows no value", async () => {
+  const dataDir = scratch();
+  const warnings: string[] = [];
+  const flags = { dataDir, size: 1, shardGroups: 2, port: 0, etcdPort: undefined, engine: undefined };
+  const prepare = () => prepareDirectory({ ...flags, logLevel: "info" }, (text) => warnings.push(text));
+  await prepare();
+  await prepare();
+  expect(warnings).toEqual([]);
+
+  const file = join(dataDir, "g2", "node-1.json");
+  const { cert, key } = new Authority("the cluster's").issue("1");
+  addSettings(file, {
+    closeTimeout: "9s",
+    etcdPort: 0,
+    etcdTls: { cert, key },
+    etcdAllowPassword: true,
+    timeout: 900,
+    clusterId: "mine",
+  });
+  await prepare();
+  const instead = "instead, which all nodes inherit from this command";
+  expect(warnings.flatMap((text) => text.split("\n"))).toEqual([
+    `kvraft cluster has rewritten ${file}, without these settings of yours:`,
+    `  "closeTimeout": set KVRAFT_CLOSE_TIMEOUT ${instead}`,
+    `  "etcdTls": set KVRAFT_ETCD_TLS_CERT_FILE and KVRAFT_ETCD_TLS_KEY_FILE ${instead}`,
+    `  "etcdAllowPassword": set KVRAFT_ETCD_ALLOW_PASSWORD ${instead}`,
+    `  "timeout": set KVRAFT_ELECTION_TIMEOUT ${instead}`,
+    '  "clusterId": to choose it, start each node yourself with "kvraft serve"',
+  ]);
+});
+
+test("the users of a backup can log in once the old secret is where kvraft cluster --from says", async () => {
+  const [oldDir, dataDir, folder] = [scratch(), scratch(), scratch()];
+  const [backup, webSecret] = [join(folder, "kv.backup"), join(folder, "web.secret")];
+  const old = await startAlone(oldDir);
+  await kvraft(["user", "add", "web", "--all", "--save-secret", webSecret, ...old.config]);
+  await kvraft(["backup", backup, ...old.config]);
+  await old.stop();
+  const putAsWeb = async ({ config }) => (await kvraft(["put", "k", "v", ...config, "--secret-file", webSecret])).code;
+
+  const copy = await startAlone(dataDir, ["--from", backup]);
+  expect(await putAsWeb(copy)).not.toBe(0);
+  await copy.stop();
+  const [, place] = /unless (.*) has it, stop this command, copy it there/.exec(copy.program.stderr)!;
+  copyFileSync(join(oldDir, "secret"), place);
+  const resumed = await startAlone(dataDir);
+  expect(await putAsWeb(resumed)).toBe(0);
+  await resumed.stop();
+
+  // The manual also allows the copy before the first start.
+  const prepared = scratch();
+  copyFileSync(join(oldDir, "secret"), join(prepared, "secret"));
+  const direct = await startAlone(prepared, ["--from", backup]);
+  expect(await putAsWeb(direct)).toBe(0);
+  await direct.stop();
+});
+
+test("kvraft cluster --from a snapshot of etcd prints the commands that replace etcd's users", async () => {
+  needs("shell");
+  const model = new Model().commit(["a", "1"]);
+  model.add("authUsers", "admin", message("admin", "bcrypt", ["root"]));
+  const snapshot = join(scratch(), "etcd.db");
+  writeFileSync(snapshot, fileOf(model));
+  const { program, stop } = await startAlone(scratch(), ["--from", snapshot]);
+  expect(program.stderr).toContain("etcd's 1 user and 0 roles do not carry over");
+  const [, command, config] = /^ {2}(kvraft user add .*)\n {2}# give each command (.*)/m.exec(program.stderr)!;
+  const added = await kvraft(argumentsOf(`${command} ${config} --timeout 60s`));
+  expect(added).toMatchObject({ code: 0, out: expect.stringContaining("admin") });
+  await stop();
 });

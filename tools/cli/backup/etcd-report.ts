@@ -75,7 +75,7 @@ export function describeMove(etcd: EtcdContents, leases: number): string[] {
 }
 
 /** All users are listed, and notes are comments, so that the lines can be pasted into a shell. */
-function describeUsers({ isAuthEnabled, users, roles }: EtcdContents): string[] {
+export function describeUsers({ isAuthEnabled, users, roles }: EtcdContents): string[] {
   if (users.length + roles.length === 0) return [];
   const what = `etcd's ${counted(users.length, "user")} and ${counted(roles.length, "role")} do not carry over`;
   if (users.length === 0) return [what];

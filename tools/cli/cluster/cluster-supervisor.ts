@@ -160,7 +160,7 @@ export class ClusterSupervisor {
   #write(change: Partial<Plan>): boolean {
     const plan = { ...this.#plan, ...change };
     try {
-      writePlan(plan);
+      writePlan(plan, (text, id) => this.#hooks.report({ event: "warning", group: plan.group, id, text }, text));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
       throw error;

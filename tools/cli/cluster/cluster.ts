@@ -93,7 +93,7 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     report({ event: "copied", from, keys }, `${copied}; leave out --from at the next start`);
   }
   warnOfMisplacedData(dataDir, outside);
-  const plans = await prepareDirectory(flags);
+  const plans = await prepareDirectory(flags, (warning) => warn(outside, warning));
   const rescue = new Rescue(dataDir, report);
   const stopping = new AbortController();
   let end: (outcome: number | Error) => void = () => {};

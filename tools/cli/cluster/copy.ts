@@ -5,21 +5,22 @@ import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 
+import { shell } from "../../../runtime/index.js";
 import { backupFromDirectory } from "../../../server/backup/directory.js";
-import { restore } from "../../../server/backup/restore.js";
+import { restore, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../../../server/config/settings.js";
 import { read } from "../../../server/identity/identity-file.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { DEFAULT_USER } from "../../../transport/index.js";
-import { refuseEtcdDirectory } from "../backup/etcd-report.js";
+import { describeUsers, refuseEtcdDirectory } from "../backup/etcd-report.js";
 import { counted, fileBytes, MAY_LACK_WRITES } from "../backup/files.js";
 import { warn } from "../command.js";
 import { interruptible } from "../interruption.js";
 import type { Outside } from "../outside.js";
 import { copyCommand, findNodes, isUnfinished, membersOf } from "./found-data.js";
-import { firstAddresses, type ClusterFlags } from "./plan.js";
+import { firstAddresses, SECRET_FILE, type ClusterFlags } from "./plan.js";
 
 const NOT_SHARDED =
   '--from does not run a sharded store; use "kvraft backup FILE" and "kvraft restore FILE --shard-groups GROUPS"';
@@ -57,11 +58,24 @@ export async function copyStore(
   for (const name of [...report.stores.map(({ group }) => group), ...report.customGroups]) {
     if (name !== DEFAULT_GROUP) warn(outside, `group ${name} is copied, but this command serves only ${DEFAULT_GROUP}`);
   }
-  const named = report.users.filter((name) => name !== DEFAULT_USER);
-  if (named.length > 0) {
-    warn(outside, `the secrets of the copy's ${counted(named.length, "user")} need the old nodes' secret`);
-  }
+  warnOfUsers(report, dataDir, outside);
   return { addresses: nodes, keys: report.stores.reduce((sum, { keys }) => sum + keys, 0) };
+}
+
+/** Says what the users of the source need before they can log in to the copy. */
+function warnOfUsers({ users, etcd }: RestoreReport, dataDir: string, outside: Outside): void {
+  const named = users.filter((name) => name !== DEFAULT_USER);
+  if (named.length > 0) {
+    const what = `the secrets of the copy's ${counted(named.length, "user")} need the old nodes' secret`;
+    const remedy = `unless ${join(dataDir, SECRET_FILE)} has it, stop this command, copy it there, and start again without --from`;
+    warn(outside, `${what}; ${remedy}`);
+  }
+
+  const lines = etcd === undefined ? [] : describeUsers(etcd);
+  const config = shell`--config ${join(dataDir, CLUSTER_FILE)}`;
+  // The commands follow the first line, if there are any.
+  if (lines.length > 1) lines.push(`  # give each command ${config}`);
+  if (lines.length > 0) warn(outside, lines.join("\n"));
 }
 
 async function checkUnused(source: string, flags: ClusterFlags): Promise<void> {

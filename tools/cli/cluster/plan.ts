@@ -30,6 +30,7 @@ import {
 } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
 import { checkFit, engineOfData, findNodes } from "./found-data.js";
+import { lostSettingsWarning } from "./lost-settings.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
 export const HOST = "127.0.0.1";
@@ -77,6 +78,9 @@ export interface Plan {
   readonly logLevel: LogLevel;
 }
 
+/** Gets the warning that the configuration file of node `id` has lost settings. */
+type OnLostSettings = (warning: string, id: number) => void;
+
 export const nodeFile = (directory: string, id: number): string => join(directory, `node-${id}.json`);
 const directoryOf = (dataDir: string, group: string | undefined): string =>
   group === undefined ? dataDir : join(dataDir, group);
@@ -85,7 +89,7 @@ const groupName = (index: number): string => `g${index + 1}`;
 /**
  * Creates or updates the data directory, and returns its clusters. The first one is for clients. @throws ConfigError
  */
-export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Plan[]> {
+export async function prepareDirectory(flags: ClusterFlags, onLost?: OnLostSettings): Promise<readonly Plan[]> {
   const { dataDir, etcdPort } = flags;
   // A directory without a configuration may still hold nodes' data, from `kvraft restore` or from --from.
   const isConfigured = existsSync(join(dataDir, CLUSTER_FILE));
@@ -115,7 +119,7 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
 
   await makeDirectories(dataDir, groups);
   // The first cluster goes last, because it writes the cluster.json at the top.
-  for (const plan of plans.toReversed()) writePlan(plan);
+  for (const plan of plans.toReversed()) writePlan(plan, onLost);
   return plans;
 }
 
@@ -241,7 +245,7 @@ function writeJson(file: string, value: object): void {
 }
 
 /** Writes the configuration files of a cluster's nodes and clients. */
-export function writePlan(plan: Plan): void {
+export function writePlan(plan: Plan, onLost?: OnLostSettings): void {
   const { group, directory, roster, engine, logLevel } = plan;
   const all = addressesOf(plan);
   // Paths in a configuration file are relative to that file.
@@ -262,7 +266,10 @@ export function writePlan(plan: Plan): void {
       logLevel,
     };
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
-    writeJson(nodeFile(directory, id), config);
+    const file = nodeFile(directory, id);
+    const warning = lostSettingsWarning(file, config);
+    writeJson(file, config);
+    if (warning !== undefined) onLost?.(warning, id);
   }
 
   if (roster === null) {
