@@ -72,11 +72,11 @@ export interface Content extends StoredState {
    * one.
    */
   readonly damaged?: readonly string[];
-  /** @internal Releases before 0.13.0 keep this field, but neither read nor update it. */
+  /** Releases before 0.13.0 keep this field, but neither read nor update it. */
   readonly etcdUrls?: EtcdUrls;
 }
 
-/** @internal The last known URLs at which the other members serve `group` through etcd's API, by node id. */
+/** The last known URLs at which the other members serve `group` through etcd's API, by node id. */
 export interface EtcdUrls {
   readonly group: string;
   readonly urls: Readonly<Record<number, string>>;

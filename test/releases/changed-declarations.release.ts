@@ -8,7 +8,9 @@ import { Build, current, latest, RELEASE_0_8, RELEASE_0_9 } from "./build.js";
 import { changedDeclarations, mismatches, type SafeChange } from "./changed-declarations.js";
 
 /** The changes since the latest release that can break no program. A new release empties this list. */
-const SAFE_CHANGES: readonly SafeChange[] = [];
+const SAFE_CHANGES: readonly SafeChange[] = [
+  { name: "AuditLog", fingerprint: "66ca27f639ac", reason: "a method has gained an optional last parameter" },
+];
 
 test("every declaration that the latest release reaches is unchanged, or its change is listed as safe", () => {
   expect(mismatches(changedDeclarations(latest.declarations, current.declarations), SAFE_CHANGES)).toEqual([]);

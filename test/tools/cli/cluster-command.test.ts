@@ -118,7 +118,7 @@ test("kvraft cluster warns of a setting that it drops, and the variable that it 
   const [, variable] = /node-1\.json.*\n {2}"historyRetention": set (\w+) instead/.exec(warned.program.stderr)!;
 
   const { program, http, stop } = await startAlone(dataDir, ["--log-level", "warn"], { [variable]: "1h" });
-  const { etcd } = (await (await fetch(`http://${http}/status`)).json()) as NodeStatus;
+  const { etcd } = (await (await fetch(`http://${http as string}/status`)).json()) as NodeStatus;
   expect(etcd!.historyLimit).toBe("historyRetention");
   await stop();
   expect(program.stderr).not.toContain("rewritten");
@@ -174,8 +174,10 @@ test("the warning covers nested, deprecated and changed settings in each group, 
 });
 
 test("the users of a backup can log in once the old secret is where kvraft cluster --from says", async () => {
-  const [oldDir, dataDir, folder] = [scratch(), scratch(), scratch()];
-  const [backup, webSecret] = [join(folder, "kv.backup"), join(folder, "web.secret")];
+  const oldDir = scratch();
+  const dataDir = scratch();
+  const backup = join(scratch(), "kv.backup");
+  const webSecret = join(scratch(), "web.secret");
   const old = await startAlone(oldDir);
   await kvraft(["user", "add", "web", "--all", "--save-secret", webSecret, ...old.config]);
   await kvraft(["backup", backup, ...old.config]);
