@@ -63,7 +63,9 @@ test("the command allows a call on either port, and adds only what the call need
 
 test("the command for an operator's call grants the role, and keeps the prefixes and the secret", async () => {
   const { web, secret, native, follow, rights, commandFor } = await adviceScene();
-  expect(await commandFor(() => native().snapshot(1))).toBe("kvraft user add web --grant --role operator");
+  for (const call of [() => native().snapshot(1), () => native().shards.init()]) {
+    expect(await commandFor(call)).toBe("kvraft user add web --grant --role operator");
+  }
   await follow(() => web.call("defragment"));
   await web.login("web", secret);
   await web.call("defragment");
