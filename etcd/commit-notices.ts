@@ -2,7 +2,8 @@
 //
 // A follower normally hears of a commit with the next append or heartbeat, which is too late for its watchers. A
 // ReadIndex query makes the leader announce each commit at once for the next five seconds. So a follower repeats that
-// query while it has clients.
+// query while its clients watch, read or write. An idle connection does not count, because notices cost the leader a
+// message for each commit.
 
 import type { TimerHandle } from "../runtime/index.js";
 import { reportTo, type Logger } from "../transport/index.js";
@@ -15,17 +16,20 @@ const RENEW_MS = 1500;
 
 export class CommitNotices {
   readonly #replica: Replica;
-  readonly #hasClients: () => boolean;
+  readonly #hasWatches: () => boolean;
   readonly #report: (error: unknown) => void;
   readonly #unsubscribe: () => void;
-  /** The timer of the next renewal. It is undefined while there are no clients. */
+  /** The timer of the next renewal. It is undefined while the store is not in use. */
   #timer: TimerHandle | undefined;
+  /** Whether a client has used the store since the last query. */
+  #wasUsed = false;
   #isClosed = false;
 
-  constructor(replica: Replica, hasClients: () => boolean, logger: Logger) {
+  constructor(replica: Replica, hasWatches: () => boolean, logger: Logger) {
     this.#replica = replica;
-    this.#hasClients = hasClients;
+    this.#hasWatches = hasWatches;
     this.#report = reportTo({ logger }, "asking for commit notices has failed");
+    replica.onUse = () => this.#onUse();
     const { raft } = replica.server;
     // The leader and term at the last change of state.
     let known = "";
@@ -39,20 +43,21 @@ export class CommitNotices {
     });
   }
 
-  /** Reports a client's call. */
-  onCall(): void {
-    if (this.#timer === undefined && !this.#isClosed) this.#renew();
-  }
-
   close(): void {
     this.#isClosed = true;
     this.#unsubscribe();
     this.#stop();
   }
 
+  #onUse(): void {
+    if (this.#timer === undefined && !this.#isClosed) this.#renew();
+    this.#wasUsed = true;
+  }
+
   #renew(): void {
     const replica = this.#replica;
     const { raft, versions } = replica.server;
+    this.#wasUsed = false;
     this.#renewIn(RENEW_MS);
     if (replica.leader === null || raft.getState().isLeader || !supports(versions.cluster, "etcdApi")) return;
     // This sends the bare query, because the read barrier (`Replica.linearize`) would also write to an empty store. The
@@ -64,7 +69,8 @@ export class CommitNotices {
 
   #renewIn(ms: number): void {
     this.#stop();
-    this.#timer = this.#replica.runtime.clock.setTimeout(() => (this.#hasClients() ? this.#renew() : this.#stop()), ms);
+    const renewIfInUse = (): void => (this.#wasUsed || this.#hasWatches() ? this.#renew() : this.#stop());
+    this.#timer = this.#replica.runtime.clock.setTimeout(renewIfInUse, ms);
   }
 
   #stop(): void {

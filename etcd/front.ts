@@ -94,17 +94,14 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
 
   const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
   const replica = new Replica({ server, client, runtime, clusterId, memberId: memberIdOf(options.cluster.id) });
-  // While the port (`listener`, opened below) has clients, `notices` asks the leader to announce its commits at once,
-  // so that the watches on a follower are prompt.
-  const notices = new CommitNotices(replica, () => listener.connections > 0, logger);
   const watches = watchService(replica, { memory, maxWatches });
+  const notices = new CommitNotices(replica, () => watches.size > 0, logger);
   const auth = authService(replica, options.auth);
 
   let isSharded = false;
   /** Runs for each call, once its caller has been identified. */
   const accept = (rights: Rights): Rights => {
     if (isSharded) throw shardedError();
-    notices.onCall();
     return rights;
   };
 

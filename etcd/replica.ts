@@ -71,6 +71,8 @@ export class Replica {
   readonly runtime: Runtime;
   /** Called after the store has applied entries or a snapshot. */
   onApplied: (() => void) | undefined;
+  /** Called when a client reads, writes or begins to watch. */
+  onUse: (() => void) | undefined;
   readonly #options: ReplicaOptions;
   #answeredRevision = 0;
   /**
@@ -121,6 +123,7 @@ export class Replica {
    * timed out.
    */
   async write<T extends number | EtcdTxnResult>(op: EtcdOp, holder = ""): Promise<T> {
+    this.onUse?.();
     const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
     const start = { atMs: this.runtime.clock.now(), lastApplied: this.server.lastApplied };
     const submitted = work < CHEAP_WORK ? this.#submit(op, start) : this.#submitCostly(op, start, work, holder);
@@ -276,6 +279,7 @@ export class Replica {
    * reads whatever the history still has. @throws EtcdError
    */
   read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
+    this.onUse?.();
     return this.#reads.run(txn, call, ignoresCompaction);
   }
 

@@ -275,6 +275,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     }
     this.#watches.set(watch.id, watch);
     host.size++;
+    host.replica.onUse?.();
     host.weights.change(this.#call.holder, watch.weight);
     // A lock waiter's watch catches up ahead of the others (lagging.ts).
     watch.awaitsLock = this.#isLockWaiter(watch);

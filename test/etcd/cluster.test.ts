@@ -76,18 +76,18 @@ describe("the Cluster and Maintenance services", () => {
 });
 
 test(
-  "a follower asks for commit notices from its first call, of each new leader, and until its last client has left",
+  "a follower asks for commit notices from its first use, of each new leader, and until its last watch has ended",
   etcdStory(async (scene) => {
     const [leader, follower] = await settled(scene);
     const { clock } = scene.runtime;
     const replica = scene.replica(follower);
     const query = vi.spyOn(replica, "query");
-    let hasClients = true;
-    const notices = new CommitNotices(replica, () => hasClients, silentLogger);
+    let hasWatches = true;
+    const notices = new CommitNotices(replica, () => hasWatches, silentLogger);
     await clock.sleep(2000);
     expect(query).toHaveBeenCalledTimes(0);
-    notices.onCall();
-    notices.onCall();
+    replica.onUse();
+    replica.onUse();
     expect(query).toHaveBeenCalledTimes(1);
     await clock.sleep(1510);
     expect(query).toHaveBeenCalledTimes(2);
@@ -95,7 +95,7 @@ test(
     const third = 3 - leader - follower;
     await scene.replica(leader).server.raft.transferLeadership(third);
     await eventually(scene.runtime, () => query.mock.calls.length > 2, 1000);
-    hasClients = false;
+    hasWatches = false;
     await clock.sleep(1510);
     query.mockClear();
     await clock.sleep(3000);

@@ -2,7 +2,7 @@
 // A caller with one call in flight waits for syncs and round trips, and for no timer. Messages and syncs are so fast
 // here that the shortest timer, of a millisecond, would outlast any call.
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
@@ -15,6 +15,8 @@ const STEP_MS = 1 / 64;
 const REPEATS = 12;
 /** The caller either calls back to back, or rests for so long that the leader does its bookkeeping in between. */
 const PAUSES_MS = [0, 700];
+/** After this time without a call, the leader has stopped sending commit notices. */
+const IDLE_MS = 8000;
 
 /**
  * Each row prepares what its call needs, and returns the function to time. `port` has the services of a node's etcd
@@ -41,7 +43,7 @@ const PORT_CALLS = {
     await settle();
     return () => Promise.all([port.unlock({ key }, callOf()), waiting]);
   },
-  "watch event": async ({ port, settle }) => {
+  "watch event": async ({ port, writer = port, settle }) => {
     let onEvent;
     const event = new Promise((resolve) => (onEvent = resolve));
     const send = ({ events }) => (events?.length > 0 && onEvent(), true);
@@ -49,7 +51,7 @@ const PORT_CALLS = {
     const createRequest = { key: "k", rangeEnd: "", startRevision: 0, filters: [], watchId: 0 };
     stream.onRequest({ createRequest, cancelRequest: null, progressRequest: null });
     await settle();
-    return () => Promise.all([port.put(put("k", "v"), callOf()), event]).then(() => stream.onClose());
+    return () => Promise.all([writer.put(put("k", "v"), callOf()), event]).then(() => stream.onClose());
   },
 };
 
@@ -100,7 +102,7 @@ function withScene(engine, role, tell) {
       const leader = (await cluster.leader()).id;
       const id = role === "leader" ? leader : (leader % 3) + 1;
       const settle = () => clock.sleep(32 * STEP_MS);
-      await tell({ cluster, clock, id, port: ports[id], clerk: cluster.node(id).clerk, settle });
+      await tell({ cluster, clock, id, ports, port: ports[id], clerk: cluster.node(id).clerk, settle });
     },
     { settings: { engine }, conditions: { delayMs: step }, disk: { syncMs: step } },
   );
@@ -124,13 +126,6 @@ async function stepsOf(calls, scene, pauseMs) {
   return slowest;
 }
 
-/** Makes an authenticated call, after which a port asks the leader for commit notices. */
-async function logIn({ cluster, port, settle }) {
-  const { token } = await port.authenticate({ name: "root", password: cluster.secret }, callOf());
-  await port.identify({ ...callOf().credentials, token });
-  await settle();
-}
-
 /** On the leader, a write takes a round trip and a sync, and a read takes a round trip. */
 const ON_LEADER = { write: 3, read: 2 };
 /** Elsewhere, each takes one more round trip. */
@@ -150,7 +145,6 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     ["follower", ELSEWHERE],
   ])("a lone caller of the etcd port of a %s waits for no timer", (role, steps) =>
     withScene(engine, role, async (scene) => {
-      await logIn(scene);
       // The first write and the first lease each make the leader add an entry, which together count as overlaps.
       await scene.port.leaseGrant({ id: 0, ttl: 60 }, callOf());
       await scene.clock.sleep(20);
@@ -174,13 +168,35 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     }),
   );
 
+  test("a watch on a follower that has been idle hears at once of each put through the leader", () =>
+    withScene(engine, "follower", async (scene) => {
+      const writer = scene.ports[(await scene.cluster.leader()).id];
+      await writer.put(put("k", "v"), callOf());
+      const calls = { event: () => PORT_CALLS["watch event"]({ ...scene, writer }) };
+      // The event takes the leader's write, and then its notice.
+      for (const pauseMs of [IDLE_MS, 0]) {
+        expect(await stepsOf(calls, scene, pauseMs)).toEqual({ event: ON_LEADER.write + 1 });
+      }
+    }));
+
+  test("a follower that has been idle answers a put at once, and asks for no notices in between", () =>
+    withScene(engine, "follower", async (scene) => {
+      const { cluster, clock, port } = scene;
+      expect(await stepsOf({ put: PORT_CALLS.put }, scene, IDLE_MS)).toEqual({ put: ELSEWHERE.write });
+      await clock.sleep(IDLE_MS);
+      const announce = vi.spyOn((await cluster.leader()).groupOf("kv").raft, "announceCommits");
+      await port.status({}, callOf());
+      await clock.sleep(IDLE_MS);
+      expect(announce).not.toHaveBeenCalled();
+    }));
+
   // This timer stays on purpose. While writes overlap, the next append usually carries the commit index, so the leader
   // saves a message to each follower by delaying its notice (`LINGER_MS` in consensus/core/commit-notices.ts).
   test("after writes have overlapped, a put through a follower's port waits up to 2 ms, for 20 ms", () =>
     withScene(engine, "follower", async (scene) => {
       const { cluster, clock } = scene;
       const calls = { put: PORT_CALLS.put };
-      await logIn(scene);
+      await scene.port.put(put("k", "v"), callOf());
       const putThrice = async ({ clerk }) => {
         for (let i = 0; i < 3; i++) await clerk.put("other", "v");
       };
