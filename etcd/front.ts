@@ -43,6 +43,8 @@ export interface FrontOptions {
   readonly storeName: string;
   /** Returns the id that a restore gave the cluster, or "". A joining node learns it after its start. */
   readonly instanceId: () => string;
+  /** Whether the node has learned that it joins a running cluster, for example after losing its data. */
+  readonly isJoining: () => boolean;
   readonly maxWatches: number | undefined;
   readonly electionTimeoutMs: number;
   readonly maxTxnOps: number;
@@ -124,6 +126,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     auth.close();
     replica.close();
   };
+  const grpcHold = holdAfterRestart({ ...options, replica, users: options.auth.users, signal: stopped.signal });
   const listener = await openPort({
     host,
     port,
@@ -139,7 +142,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     onCall: (method, status) => callCounts.add(method, status),
     metrics: options.metrics,
     limits: { maxRequestBytes: options.maxRequestBytes },
-    holdGrpcUntil: holdAfterRestart({ replica, users: options.auth.users, electionTimeoutMs, signal: stopped.signal }),
+    grpcHold,
     hasLeader: () => replica.leader !== null,
     // A new stream waits for a leader as long as an open stream outlasts the lack of one.
     leaderWaitMs: leaderlessMs,

@@ -1,11 +1,13 @@
-// Decides how long a restarted node keeps gRPC clients away while it replays its log and catches up.
+// Decides how long a node keeps gRPC clients away after its start, while it replays its log and catches up.
 //
 // A gRPC client spreads its calls over all endpoints that have completed the HTTP/2 handshake. So the port holds that
 // handshake (wire/listener.ts) until the node can answer promptly, and the clients use the other nodes meanwhile.
 
 import { poll } from "../runtime/index.js";
+import type { Logger } from "../transport/index.js";
 import type { AuthUsers } from "./auth-host.js";
 import type { Replica } from "./replica.js";
+import type { GrpcHold } from "./wire/index.js";
 
 /**
  * By default, Kubernetes probes every 10 s, and restarts a container after three failures. So a liveness probe over
@@ -23,29 +25,45 @@ export interface RestartOptions {
   readonly replica: Replica;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: AuthUsers | null;
+  /** Whether the node has learned that it joins a running cluster, for example after losing its data. */
+  readonly isJoining: () => boolean;
   readonly electionTimeoutMs: number;
-  /** Ends the wait, because the port closes. */
+  readonly logger: Logger;
+  /** Ends the hold, because the port closes. */
   readonly signal: AbortSignal;
 }
 
-/**
- * Returns a promise that resolves when the port should begin to take gRPC clients, or undefined if it should at once.
- * The promise never rejects.
- */
-export function holdAfterRestart(options: RestartOptions): Promise<unknown> | undefined {
-  const { replica, users, electionTimeoutMs, signal } = options;
+/** Begins the hold. It is never on in a cluster of one, nor at the first start of a new cluster. */
+export function holdAfterRestart(options: RestartOptions): GrpcHold {
+  const { replica, users, isJoining, electionTimeoutMs, logger, signal } = options;
   const { server } = replica;
-  const isFirstStart = server.raft.getState().term === 0;
   const isAlone = server.raft.members().latest.members.length === 1;
-  if (isFirstStart || isAlone) return undefined;
+  if (isAlone) return { isOn: () => false, ended: Promise.resolve() };
+
+  const hasRestarted = server.raft.getState().term > 0;
+  let state: "off" | "on" | "over" = "off";
+  const isOn = (): boolean => {
+    if (state === "off" && (hasRestarted || isJoining())) {
+      state = "on";
+      logger.info({}, "gRPC clients of the etcd port wait until this node has caught up");
+    }
+    return state === "on";
+  };
 
   // Polls measure the time without a leader, because a node that is busy with its start cannot hear from one.
   const maxLeaderlessPolls = (LEADERLESS_TIMEOUTS * electionTimeoutMs) / POLL_MS;
   let leaderlessPolls = 0;
-  const isOver = (): boolean => {
-    leaderlessPolls = replica.leader === null ? leaderlessPolls + 1 : 0;
-    const hasCaughtUp = server.isCurrent && (users === null || users.isCurrent());
-    return hasCaughtUp || leaderlessPolls > maxLeaderlessPolls;
+  const reasonToEnd = (): string | undefined => {
+    if (server.isCurrent && (users === null || users.isCurrent())) return "this node has caught up";
+    leaderlessPolls = isOn() && replica.leader === null ? leaderlessPolls + 1 : 0;
+    return leaderlessPolls > maxLeaderlessPolls ? "this node finds no leader" : undefined;
   };
-  return poll(replica.runtime.clock, { intervalMs: POLL_MS, timeoutMs: MAX_HOLD_MS, signal }, isOver).catch(() => {});
+
+  const end = (reason = `this node has not caught up within ${MAX_HOLD_MS} ms`): void => {
+    if (state === "on") logger.info({ reason }, "the etcd port takes gRPC clients");
+    state = "over";
+  };
+  const limits = { intervalMs: POLL_MS, timeoutMs: MAX_HOLD_MS, signal };
+  // The polling rejects only if the port closes.
+  return { isOn, ended: poll(replica.runtime.clock, limits, reasonToEnd).then(end, () => {}) };
 }

@@ -59,7 +59,7 @@ export class Connection implements Evictable {
   #drainingSinceMs: number | undefined;
   /** Whether a draining connection has had the last request that it may serve. */
   #refusesRequests = false;
-  /** Whether a request has arrived, or has been reported as malformed. */
+  /** Whether a request has arrived, or `reportIfMalformed` has nothing more to report. */
   #hasSeenRequest = false;
   /** Answers the client's HTTP/2 handshake. It is set while the listener holds the connection. */
   #answerHandshake: (() => void) | undefined;
@@ -94,6 +94,8 @@ export class Connection implements Evictable {
   /** Keeps the client waiting for its HTTP/2 handshake, until `resumeHandshake` calls `answer`. */
   holdHandshake(answer: () => void): void {
     this.#answerHandshake = answer;
+    // A request that its client has cancelled during the wait would look like one that Node has refused.
+    this.#hasSeenRequest = true;
   }
 
   resumeHandshake(): void {

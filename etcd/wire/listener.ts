@@ -43,6 +43,13 @@ import { Router, type Leadership } from "./router.js";
 import { makeWireSlicer } from "./slices.js";
 import { SlowResponses } from "./slow-responses.js";
 
+/** While the hold is on, the port does not answer the HTTP/2 handshake of a client that may be gRPC's. */
+export interface GrpcHold {
+  readonly isOn: () => boolean;
+  /** Resolves once the hold is off for good. */
+  readonly ended: Promise<void>;
+}
+
 export interface ListenOptions extends Leadership {
   readonly host: string;
   readonly port: number;
@@ -56,8 +63,7 @@ export interface ListenOptions extends Leadership {
   readonly services: Services;
   /** The version of etcd that `/version` reports. */
   readonly version: string;
-  /** Until this resolves, the port does not answer the HTTP/2 handshake of a client that may be gRPC's. */
-  readonly holdGrpcUntil?: Promise<unknown> | undefined;
+  readonly grpcHold?: GrpcHold | undefined;
   /** Streams with `hasleader: true` end after `hasLeader` has been false for this long. Default 3000. */
   readonly leaderLossMs?: number | undefined;
   /**
@@ -158,7 +164,6 @@ class Listener implements WireServer {
   #timer: TimerHandle | undefined;
   /** When a sweep first found no leader. Undefined while there is a leader, or no connection. */
   #leaderlessSinceMs: number | undefined;
-  #isHoldingGrpc: boolean;
   #closing: Promise<void> | undefined;
 
   constructor(options: ListenOptions) {
@@ -179,9 +184,7 @@ class Listener implements WireServer {
         maxHeaderListSize: MAX_HEADER_BYTES,
       },
     });
-    this.#isHoldingGrpc = options.holdGrpcUntil !== undefined;
-    void options.holdGrpcUntil?.then(() => {
-      this.#isHoldingGrpc = false;
+    void options.grpcHold?.ended.then(() => {
       for (const connection of this.#connections.values()) connection.resumeHandshake();
     });
     this.#tcp.on("connection", (socket) => this.#accept(socket));
@@ -296,7 +299,7 @@ class Listener implements WireServer {
 
   /** Answers the HTTP/2 handshake of a client that may be gRPC's: now, or when the port stops holding such clients. */
   #answerGrpc(connection: Connection, answer: () => void): void {
-    if (this.#isHoldingGrpc) {
+    if (this.#options.grpcHold?.isOn() === true) {
       connection.holdHandshake(answer);
     } else {
       answer();

@@ -33,6 +33,9 @@ type EtcdParts = StatusParts &
     | "makeMetrics"
   >;
 
+/** The states of a node at the first start of a new cluster. With `replaceLostData`, it begins as "replacing". */
+const FOUNDING_STATES = ["founding", "replacing", "founder"];
+
 /**
  * Loads the module etcd/. Loading blocks the event loop, so it comes before the node sets its timers. Returns a
  * function that opens the port once the groups and the listener are open, and that throws ListenError.
@@ -118,6 +121,7 @@ export async function loadEtcdPort(
       },
       storeName: `${config.clusterId} ${group.name}`,
       instanceId: () => identity.instanceId ?? "",
+      isJoining: () => !FOUNDING_STATES.includes(identity.state.name),
     };
 
     // 3. Open the front. `awaitName` retries while the host name does not resolve yet.

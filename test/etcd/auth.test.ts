@@ -361,7 +361,8 @@ test(
     expect(() => rights.check("write", "a/1", "")).toThrow(DENIED);
     expect(lines[2]).toBe(
       'denied: read "a" to "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1",' +
-        '"remedy":"an operator can allow it: kvraft user add web --grant --read a"}',
+        '"remedy":"a grant is a prefix, so shorten it to cover similar keys; ' +
+        'an operator can allow it: kvraft user add web --grant --read a"}',
     );
     (await user("all", ["x", ""])).check("write", "\0", "\0");
   }),

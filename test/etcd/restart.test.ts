@@ -3,21 +3,27 @@
 import { describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
+import { silentLogger } from "../../transport/index.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { kvOf, withNodes } from "../harness/sim/node-story.js";
 
 const ELECTION_TIMEOUT_MS = 500;
 
-/** Starts a node. `heldMs` is undefined if its port holds nothing, and otherwise resolves at the release. */
+/** Starts a node. `heldMs` resolves to the time for which its port holds clients, and `reasons` has why it stopped. */
 async function start(cluster, id, settings = {}) {
   const { clock } = cluster.runtime;
-  const port = {};
-  const etcd = socketlessEtcd((_, { holdGrpcUntil }) => {
-    const openedAt = clock.now();
-    port.heldMs = holdGrpcUntil?.then(() => clock.now() - openedAt);
-  });
+  const port = { reasons: [] };
+  const measure = async ({ isOn, ended }) => {
+    let isOver = false;
+    void ended.then(() => (isOver = true));
+    let heldMs = 0;
+    for (; !isOver; await clock.sleep(1)) if (isOn()) heldMs++;
+    return heldMs;
+  };
+  const etcd = socketlessEtcd((_, { grpcHold }) => (port.heldMs = measure(grpcHold)));
+  const info = ({ reason }, text) => text.includes("takes gRPC") && port.reasons.push(reason);
   const begun = clock.now();
-  await cluster.start(id, { ...etcd, ...settings });
+  await cluster.start(id, { ...etcd, logger: { ...silentLogger, info }, ...settings });
   return { ...port, startMs: clock.now() - begun };
 }
 
@@ -41,14 +47,15 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       { settings },
     );
 
-  test("a new cluster holds nothing", () =>
+  test.each([false, true])("a new cluster holds nothing (replaceLostData: %s)", (replaceLostData) =>
     withNodes(
       async (cluster) => {
-        const ports = await Promise.all(cluster.ids.map((id) => start(cluster, id)));
-        expect(ports.map(({ heldMs }) => heldMs)).toEqual([undefined, undefined, undefined]);
+        const ports = await Promise.all(cluster.ids.map((id) => start(cluster, id, { replaceLostData })));
+        expect(await Promise.all(ports.map(({ heldMs }) => heldMs))).toEqual([0, 0, 0]);
       },
       { settings },
-    ));
+    ),
+  );
 
   test("a cluster of one holds nothing", () =>
     withNodes(
@@ -57,7 +64,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         await cluster.node(1).clerk.put("k", "v");
         await cluster.node(1).close();
         cluster.crash(1);
-        expect((await start(cluster, 1)).heldMs).toBeUndefined();
+        expect(await (await start(cluster, 1)).heldMs).toBe(0);
       },
       { settings, nodes: 1 },
     ));
@@ -82,10 +89,21 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await Promise.all(callers);
     }));
 
+  test("a node that has lost its data holds until it has caught up", () =>
+    withFollowerDown(async ({ cluster, leader, follower }) => {
+      const { commitIndex } = kvOf(cluster, leader);
+      const { heldMs, reasons } = await start(cluster, follower, { dataDir: "/empty", replaceLostData: true });
+      expect(await heldMs).toBeGreaterThan(0);
+      expect(reasons).toEqual(["this node has caught up"]);
+      expect(kvOf(cluster, follower).appliedIndex).toBeGreaterThanOrEqual(commitIndex);
+    }));
+
   test("a node that finds no leader holds for six election timeouts", () =>
     withFollowerDown(async ({ cluster, follower }) => {
       cluster.isolate(follower);
-      expect(await (await start(cluster, follower)).heldMs).toBeCloseTo(6 * ELECTION_TIMEOUT_MS, -2);
+      const { heldMs, reasons } = await start(cluster, follower);
+      expect(await heldMs).toBeCloseTo(6 * ELECTION_TIMEOUT_MS, -2);
+      expect(reasons).toEqual(["this node finds no leader"]);
     }));
 
   test("a node that has a leader but cannot catch up holds for 15 s", () =>

@@ -127,4 +127,6 @@ test("TLS with only a password, set by variables of `kvraft cluster`", async () 
   const [start, put] = blocks("TLS with only a password", "bash") as [string, string];
   cluster = await startCluster(start);
   expect(await cluster.until("a client with a password can write", () => shell(put))).toBe("OK\n");
+  const printed = /etcd's client: (.*)/.exec(cluster.stdout)[1];
+  expect(await shell(printed.replace("CA_FILE", "ca.pem"))).toBe("OK\n");
 });

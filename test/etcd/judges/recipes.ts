@@ -1,5 +1,5 @@
-// Follows a program's recipe in docs/use/etcd.md. Only the addresses, the password and the path of the node's
-// configuration differ from the page.
+// Follows a program's recipe in docs/use/etcd.md. Only the addresses and the password differ from the page, and
+// the command gets a node's configuration, as the page advises for one's own machines.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -20,7 +20,7 @@ export async function followRecipe(cluster: TlsPasswordCluster, heading: string,
   const cwd = scratchDirectory();
   writeFileSync(join(cwd, "ca.pem"), cluster.authority.certificate);
 
-  const addUser = blocksOf(page, heading, "bash")[0].replace("node1.json", '"$CONFIG"');
+  const addUser = blocksOf(page, heading, "bash")[0].replace(/\n$/, ' --config "$CONFIG"');
   await run(program("bash"), ["-c", addUser], { cwd, env: { PATH: pathWithNpx(), CONFIG: cluster.configOf(1) } });
   const password = readFileSync(join(cwd, `${heading.toLowerCase()}.secret`), "utf8").trim();
 

@@ -20,9 +20,10 @@ const authority = new Authority("ours");
 
 async function serveHolding(hasTls, options = {}) {
   let release;
-  const holdGrpcUntil = new Promise((resolve) => (release = resolve));
+  let isOn = true;
+  const ended = new Promise((resolve) => (release = resolve)).then(() => void (isOn = false));
   const keyring = hasTls ? new Keyring({ tls: authority.issue("127.0.0.1") }) : undefined;
-  const port = await serve({}, { holdGrpcUntil, keyring, ...options });
+  const port = await serve({}, { grpcHold: { isOn: () => isOn, ended }, keyring, ...options });
   const tls = hasTls ? { ca: authority.certificate } : undefined;
   /** A call over HTTP/1.1, which also gives the port time to answer whatever was sent before. */
   const putAsJson = () => port.client({ protocol: "json", tls }).call("put");
@@ -87,6 +88,20 @@ test.each([false, true])("a client that sends without waiting loses nothing (TLS
   expect(calls).toHaveLength(3);
   release();
   await Promise.all(puts);
+});
+
+test("a call that was cancelled during the hold causes no warning", async () => {
+  const { port, server, logged, putAsJson, release } = await serveHolding(false);
+  const session = connectHttp2(`http://127.0.0.1:${port}`).on("error", () => {});
+  const request = session.request({ ":method": "POST", ":path": "/etcdserverpb.KV/Put" }).on("error", () => {});
+  await putAsJson();
+  request.close(8);
+  await putAsJson();
+  session.destroy();
+  await putAsJson();
+  release();
+  await until(() => server.connections === 0);
+  expect(logged).toEqual([]);
 });
 
 test("a TLS client that also offers HTTP/1.1 gets HTTP/2 at once", async () => {
