@@ -16,6 +16,9 @@ const LOGGABLE = /^[\p{L}\p{M}\p{N} _/.:=@+#~*|(){}[\]-]{1,100}$/u;
 const RIGHTS = ["read", "write"] as const;
 /** A command adds at most this many prefixes for each right, so that it stays readable. */
 const MAX_ADVISED = 8;
+/** Most keys are generated, so a grant of just one would let the next call fail again. */
+const SHORTEN = "a grant is a prefix, so shorten it to cover similar keys";
+const FILL_IN = "replace PREFIX with the start of the program's keys";
 
 /** Returns the folder of all locks or of all jobs, if the key belongs to one of them. */
 const rootOf = (key: string): string | undefined =>
@@ -53,10 +56,7 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
   const root = rootOf(key);
   const prefix = prefixFor(key);
   const remedy = grant(user.name, flagsFor(user, touched, TYPABLE));
-  // Most keys are generated, so a grant of just this one would let the next call fail again.
-  if (root === undefined && user.name !== DEFAULT_USER) {
-    return `; a grant is a prefix, so shorten it to cover similar keys; ${remedy}`;
-  }
+  if (root === undefined && user.name !== DEFAULT_USER) return `; ${SHORTEN}; ${remedy}`;
   // An observer of a lock or job needs no right to write.
   if (root === undefined || touched.write.length === 0) return `; ${remedy}`;
   const what = `${root === LOCKS ? "lock" : "job"} ${quote(prefix.slice(root.length, -1))}`;
@@ -71,10 +71,13 @@ export type Lack = Touched | "lease" | "operator";
 
 /** Returns the remedy for the log, or undefined if the user has all that is needed. */
 export function remedyInLog(user: UserRecord, lack: Lack): string | undefined {
-  if (lack === "lease") return adviceForLease(user.name);
+  if (lack === "lease") return `${FILL_IN}; ${adviceForLease(user.name)}`;
   if (lack === "operator") return user.role === "operator" ? undefined : grant(user.name, ["--role", "operator"]);
   const flags = flagsFor(user, lack, LOGGABLE);
-  return flags.length === 0 ? undefined : grant(user.name, flags);
+  if (flags.length === 0) return undefined;
+  const remedy = grant(user.name, flags);
+  if (user.name === DEFAULT_USER || flags.every((flag) => flag.endsWith("-all"))) return remedy;
+  return `${flags.includes("PREFIX") ? FILL_IN : SHORTEN}; ${remedy}`;
 }
 
 function grant(name: string, flags: readonly string[]): string {

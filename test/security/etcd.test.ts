@@ -227,7 +227,8 @@ describe("permissions hold for every call of etcd's API", { tags: "slow" }, () =
     expect(await keys()).toEqual(before);
     expect(lines).toContain(
       'denied: read "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1",' +
-        '"remedy":"an operator can allow it: kvraft user add web --grant --read a0"}',
+        '"remedy":"a grant is a prefix, so shorten it to cover similar keys; ' +
+        'an operator can allow it: kvraft user add web --grant --read a0"}',
     );
 
     await root.call("moveLeader", { targetId: 1 });

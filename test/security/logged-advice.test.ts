@@ -23,7 +23,7 @@ async function adviceScene() {
     lines.length = 0;
     await expect(call()).rejects.toThrow(/permission denied|may not/);
     const line = lines.find((each) => each.startsWith("denied: "))!;
-    return /"remedy":"an operator can allow it: (.*)"\}$/.exec(line)?.[1];
+    return /"remedy":".*an operator can allow it: (.*)"\}$/.exec(line)?.[1];
   };
   const follow = async (call: () => Promise<unknown>): Promise<void> => {
     const words = argumentsOf((await commandFor(call))!);
@@ -91,10 +91,11 @@ test("the command for a lease goes to the user that lacks the right", async () =
 });
 
 test("a key that would need an escape stays out of the command", async () => {
-  const { web, commandFor } = await adviceScene();
+  const { web, commandFor, lines } = await adviceScene();
   for (const key of ["x';echo no;'", 'x"y', "x\\y", "$(echo no)", "`echo no`", "x\ny", "x,y", "k".repeat(101)]) {
     const command = await commandFor(() => web.call("put", { key }));
     expect(command, key).toBe("kvraft user add web --grant --write PREFIX");
+    expect(lines.join()).toContain("replace PREFIX with");
   }
 });
 

@@ -155,21 +155,25 @@ test("the warning covers nested, deprecated and changed settings in each group, 
   const { cert, key } = new Authority("the cluster's").issue("1");
   addSettings(file, {
     closeTimeout: "9s",
+    logLevel: "debug",
     etcdPort: 0,
     etcdTls: { cert, key },
     etcdAllowPassword: true,
     timeout: 900,
     clusterId: "mine",
+    etcdUrl: "http://example.test:2379",
   });
   await prepare();
   const instead = "instead, which all nodes inherit from this command";
   expect(warnings.flatMap((text) => text.split("\n"))).toEqual([
     `kvraft cluster has rewritten ${file}, without these settings of yours:`,
     `  "closeTimeout": set KVRAFT_CLOSE_TIMEOUT ${instead}`,
+    '  "logLevel": pass --log-level instead',
     `  "etcdTls": set KVRAFT_ETCD_TLS_CERT_FILE and KVRAFT_ETCD_TLS_KEY_FILE ${instead}`,
     `  "etcdAllowPassword": set KVRAFT_ETCD_ALLOW_PASSWORD ${instead}`,
     `  "timeout": set KVRAFT_ELECTION_TIMEOUT ${instead}`,
     '  "clusterId": to choose it, start each node yourself with "kvraft serve"',
+    '  "etcdUrl": to choose it, start each node yourself with "kvraft serve"',
   ]);
 });
 

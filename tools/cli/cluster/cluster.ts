@@ -108,7 +108,7 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     if (!clusters.every(({ isUp }) => isUp)) return;
     const [first] = clusters as [ClusterSupervisor];
     if (first.plan.group !== undefined) await (settingUp ??= setUpShards(dataDir, plans, stopping.signal, onProblem));
-    const text = readyText(dataDir, first.plan);
+    const text = readyText(dataDir, first.plan, outside.environment);
     if (text !== announced) report({ event: announced === "" ? "ready" : "hints" }, text);
     announced = text;
   };
@@ -145,7 +145,11 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   return outcome;
 }
 
-function readyText(dataDir: string, { group, nodes: [first, ...others] }: Plan): string {
+function readyText(
+  dataDir: string,
+  { group, nodes: [first, ...others] }: Plan,
+  environment: Outside["environment"],
+): string {
   const config = dataDir === DEFAULT_DATA_DIR ? [] : ["--config", join(dataDir, CLUSTER_FILE)];
   const last = `Ctrl-C stops it; data and logs stay in ${dataDir}`;
   if (group !== undefined) {
@@ -155,7 +159,7 @@ function readyText(dataDir: string, { group, nodes: [first, ...others] }: Plan):
   const put = shell`npx kvraft put greeting hello ${config}`;
   const watch = shell`npx kvraft status --watch ${config}`;
   const page = first === undefined ? "" : ` at http://${HOST}:${first.httpPort}, or`;
-  const etcdctl = first === undefined ? "" : etcdctlText(dataDir, [first, ...others]);
+  const etcdctl = first === undefined ? "" : etcdctlText(dataDir, [first, ...others], environment);
   return `the cluster is up; try: ${put}\n${etcdctl}watch it${page} with: ${watch}\n${last}`;
 }
 
@@ -163,13 +167,17 @@ function readyText(dataDir: string, { group, nodes: [first, ...others] }: Plan):
  * Returns a line with an etcdctl command, or "". The command reads the secret from its file, so the screen never shows
  * it.
  */
-function etcdctlText(dataDir: string, nodes: readonly Planned[]): string {
-  const endpoints = nodes.flatMap(({ etcdPort }) => (etcdPort === undefined ? [] : `${HOST}:${etcdPort}`));
+function etcdctlText(dataDir: string, nodes: readonly Planned[], environment: Outside["environment"]): string {
+  // The nodes inherit this variable, which turns on TLS for their etcd ports.
+  const hasTls = Boolean(environment["KVRAFT_ETCD_TLS_CERT_FILE"]);
+  const host = hasTls ? `https://${HOST}` : HOST;
+  const endpoints = nodes.flatMap(({ etcdPort }) => (etcdPort === undefined ? [] : `${host}:${etcdPort}`));
   if (endpoints.length === 0) return "";
   const user = `"root:$(cat ${shellWord(join(dataDir, SECRET_FILE))})"`;
   // A variable keeps the secret out of the list of processes too.
   const login = process.platform === "win32" ? `$env:ETCDCTL_USER=${user};` : `ETCDCTL_USER=${user}`;
-  return `or with etcd's client: ${login} etcdctl --endpoints=${endpoints.join(",")} put greeting hello\n`;
+  const authority = hasTls ? " --cacert=CA_FILE" : "";
+  return `or with etcd's client: ${login} etcdctl --endpoints=${endpoints.join(",")}${authority} put greeting hello\n`;
 }
 
 /** The nodes warn of this too, but only in their log files. */
