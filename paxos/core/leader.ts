@@ -111,9 +111,10 @@ export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): bool
     let bytes = 0;
     for (let i = first; i <= lastProposed && !hasVoted(state, acceptor, i); i++) {
       const entry = log.entryAt(i);
-      bytes += entry.data.length + VOTE_OVERHEAD_BYTES;
-      if (bytes > config.maxAppendBytes && entries.length > 0) break;
+      const entryBytes = entry.data.length + VOTE_OVERHEAD_BYTES;
+      if (bytes + entryBytes > config.maxAppendBytes && entries.length > 0) break;
       entries.push(entry);
+      bytes += entryBytes;
     }
 
     // Remember the last chosen instance that was skipped. The acceptor must fetch it as a learner.
