@@ -4,4 +4,5 @@ export * from "./index.js";
 export { callPeer } from "./call-peer.js";
 export { End } from "./call.js";
 export { Refusals } from "./refusals.js";
+export { slowLinkOf, type SlowLink } from "./types.js";
 export { carryOut, checkHint, checkMethod, encodeRequest, serve } from "./serve.js";

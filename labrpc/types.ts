@@ -33,6 +33,19 @@ export interface ClientEnd {
   about?(): { readonly name: string; readonly trouble: string | null };
 }
 
+/** @internal What `about` of a TCP end also says, if its connection works but may be too slow. */
+export interface SlowLink {
+  /** Whether a large reply is arriving. */
+  readonly isReceiving?: boolean;
+  /** Names a limit that a recent call has reached, and says what to do. */
+  readonly limitReached?: string;
+}
+
+/** @internal Returns what an end knows about the speed of its link, which is nothing unless it uses TCP. */
+export function slowLinkOf(end: ClientEnd | undefined): SlowLink {
+  return (end?.about?.() ?? {}) as SlowLink;
+}
+
 /** What a handler knows about its caller: the authenticated identity, and hooks for the server's limits on it. */
 export interface Caller {
   /** An operator may run a cluster's commands; a client may only use its stores. */

@@ -47,6 +47,7 @@ export { realClockOf, sleepOn, timeOfDay, withClock } from "./time/clocks.js";
 export { MICROTASK } from "./time/microtask.js";
 export { pausesOf } from "./time/pauses.js";
 export { poll } from "./time/poll.js";
+export { MIN_BYTES_PER_MS } from "./time/slow-link.js";
 
 // The `timeoutMs` and `signal` options of calls.
 export {

@@ -18,6 +18,9 @@ export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "cl
 /** Matches the error codes of a DNS lookup that has failed. */
 const DNS_FAILURE = /ENOTFOUND|EAI_AGAIN/;
 
+/** Error messages mention a call that has reached `rpcTimeoutMs` for this many times as long. */
+const RPC_TIMEOUT_MEMORY = 3;
+
 /** A request in flight. */
 export class SentRequest {
   /** The name "Service.Method", after its length as a 16-bit integer. */
@@ -101,6 +104,7 @@ export class Connection implements DialOwner {
   readonly #calls = new RingMap<SentRequest>();
   #nextId = 0;
   #rpcTimer: TimerHandle | undefined;
+  #rpcTimedOutAtMs = -Infinity;
   #maxRequestBytes: number;
   /** The last failure that was logged, so that it is not logged again. It is "" if there is none. */
   #lastLoggedFailure = "";
@@ -136,6 +140,16 @@ export class Connection implements DialOwner {
 
   get missedPings(): number {
     return this.#channel?.missedPings ?? 0;
+  }
+
+  /** @internal Whether a large reply is arriving, behind which all others wait. */
+  get isReceivingReply(): boolean {
+    return this.#channel?.isReceivingFrame === true;
+  }
+
+  /** @internal Whether a call has reached `rpcTimeoutMs` so recently that its retries may be doing the same. */
+  get hasRpcTimedOut(): boolean {
+    return this.#clock.now() - this.#rpcTimedOutAtMs < RPC_TIMEOUT_MEMORY * this.#target.limits.rpcTimeoutMs;
   }
 
   get inFlight(): number {
@@ -393,6 +407,7 @@ export class Connection implements DialOwner {
       // These methods are exempt from the timeout. Their calls stay in flight past their deadline.
       if (call.method === this.#target.backgroundMethod || this.#target.isUntimed?.(call.method)) continue;
       this.#calls.delete(id);
+      this.#rpcTimedOutAtMs = nowMs;
       call.resolve(null);
     }
   };

@@ -13,7 +13,7 @@ import {
   mustBe,
 } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
-import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
+import { checkMethod, RemoteError, type CallHint, type ClientEnd, type SlowLink } from "../labrpc/internal.js";
 import type { CalledNode, DialTarget } from "./dial.js";
 import { DisconnectedError, RefusedError } from "./errors.js";
 import type { ClaimedCaller, Welcome } from "./handshake.js";
@@ -396,11 +396,21 @@ class MultiConnectionEnd implements NodeEnd {
     };
   }
 
-  about(): { readonly name: string; readonly trouble: string | null } {
-    const { host, port, expectNodeId } = this.#target;
+  about(): ReturnType<NodeEnd["about"]> & SlowLink {
+    const { host, port, expectNodeId, limits } = this.#target;
     const address = addressText({ host, port });
     const name = expectNodeId === "" ? address : `node ${expectNodeId} (${address})`;
-    return { name, trouble: this.#trouble() };
+    const isReceiving = this.#connections.some((connection) => connection.isReceivingReply);
+    const hasRpcTimedOut = this.#connections.some((connection) => connection.hasRpcTimedOut);
+    const limitReached =
+      `an attempt got no reply within limits.rpcTimeoutMs (${limits.rpcTimeoutMs} ms); ` +
+      "if the link is too thin for this much data, raise that limit";
+    return {
+      name,
+      trouble: this.#trouble(),
+      ...(isReceiving && { isReceiving }),
+      ...(hasRpcTimedOut && { limitReached }),
+    };
   }
 
   #trouble(): string | null {

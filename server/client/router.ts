@@ -2,7 +2,7 @@
 // which is another node that forwards the call. The choice is made for each call, so the client returns to direct calls
 // as soon as it can. Finding the leader and retrying stay with the caller.
 
-import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
+import { slowLinkOf, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";
 import { Method, NotLeaderReplyAt, Status, type ChangingServers, type Reply } from "../../service/internal.js";
 import { isIdentityRefusal } from "../../transport/index.js";
@@ -92,7 +92,7 @@ export class Router {
         const route = routes.get(method) ?? getOrMake(routes, method, () => `${group}/${method}`);
         return this.call<Reply>(id, route, args, hint).then(checkReply) as Promise<R | null>;
       },
-      about: () => this.about(id),
+      about: () => ({ ...slowLinkOf(this.#directLink(id)?.end ?? this.#gatewayTo(id)?.end), ...this.about(id) }),
     });
 
     const listeners: ((servers: ChangingServers) => void)[] = [];
@@ -145,6 +145,12 @@ export class Router {
     return undefined;
   }
 
+  /** Returns the node that forwards the calls to member `id` if the client cannot reach it, or undefined for none. */
+  #gatewayTo(id: number): Link | undefined {
+    const { gateways } = this;
+    return gateways[(this.#failures.get(id) ?? 0) % gateways.length];
+  }
+
   async #send<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
     // Until the client knows its cluster, a connection would deliver the call to whichever node answers.
     if (!this.#discovery.home.isKnown && !(await this.#discovery.untilHome())) return null;
@@ -153,15 +159,14 @@ export class Router {
     const direct = this.#directLink(id);
     if (direct !== undefined) return direct.call(id, method, args, hint);
 
-    const { gateways } = this;
-    if (gateways.length === 0) {
+    const gateway = this.#gatewayTo(id);
+    if (gateway === undefined) {
       // A link that is connecting or silent may still deliver the call.
       const own = this.#discovery.links.find((link) => link.nodeId === id && link.isTrusted);
       return own === undefined ? null : own.call(id, method, args, hint);
     }
 
     const failures = this.#failures.get(id) ?? 0;
-    const gateway = gateways[failures % gateways.length] as Link;
     const reply = await gateway.call<R>(id, method, args, hint);
     if (reply !== null) return reply;
     this.#failures.set(id, failures + 1);

@@ -164,6 +164,8 @@ export class Host {
   readonly handling = new Set<Handled>();
   /** The TCP stack, or null if the current boot has not used a socket. */
   stack: Stack | null = null;
+  /** @internal The size of each socket's send buffer in the kernel. Further data waits in the program. */
+  sendBufferBytes = 1 << 20;
   /** Whether the host is powered off. It then does not even refuse connections. */
   isDark = false;
   /**

@@ -18,8 +18,6 @@ import { proxyOf } from "./proxy.js";
 
 /** The receive window: maximum bytes in flight to a program or waiting to be read by it. */
 const WINDOW_BYTES = 1 << 20;
-/** The size of the sender's kernel buffer. Further data waits in the program. */
-const SEND_BUFFER_BYTES = 1 << 20;
 const SEGMENT_BYTES = 64 << 10;
 const FIRST_FREE_PORT = 49_152;
 const LAST_PORT = 65_535;
@@ -213,7 +211,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   #isDead = false;
 
   // The sending side.
-  /** The data that has been written but not sent. Its first SEND_BUFFER_BYTES count as being in the kernel. */
+  /** The data that has been written but not sent. Its first `Host.sendBufferBytes` count as being in the kernel. */
   #queue: Uint8Array[] = [];
   #queuedBytes = 0;
   /** The bytes sent that the peer's program has not read yet, as far as this side knows. */
@@ -245,7 +243,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
 
   /** The number of queued bytes that do not fit into the kernel's buffer. */
   get writableLength(): number {
-    return Math.max(0, this.#queuedBytes - SEND_BUFFER_BYTES);
+    return Math.max(0, this.#queuedBytes - this.#stack.host.sendBufferBytes);
   }
 
   /**
@@ -332,7 +330,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     const freeBytes = WINDOW_BYTES - this.#unreadBytes;
     if (freeBytes <= 0) return;
 
-    const maxBytes = Math.min(freeBytes, SEGMENT_BYTES, this.#queuedBytes);
+    const maxBytes = Math.min(freeBytes, SEGMENT_BYTES, this.#stack.host.sendBufferBytes, this.#queuedBytes);
     // The peer may choose a smaller size than would fit, so that its program sees the write split over several reads.
     const segmentBytes = this.#peer.#chooseSegmentSize(maxBytes);
     const segment = this.#dequeue(segmentBytes);
@@ -496,7 +494,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     this.#isClosed = true;
     this.#peer?.observer?.lost();
 
-    this.#truncateQueue(SEND_BUFFER_BYTES);
+    this.#truncateQueue(this.#stack.host.sendBufferBytes);
     this.#corks = 0;
     if (this.#output === "open") this.#output = "ending";
     if (this.#peer === null) this.#outbound.cancelRetransmissions();

@@ -3,6 +3,8 @@ import { describe, expect, test } from "vitest";
 import type { Socket } from "../../runtime/index.js";
 import { simulate, socketsOf, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/index.js";
 import { connectTo, listen, type ConnectOptions, type NodeEnd, type TcpEnd } from "../../transport/index.js";
+import { Channel } from "../../transport/framing/channel.js";
+import { FrameKind } from "../../transport/framing/frames.js";
 import { SEED } from "../harness/runner/depth.js";
 import { CLUSTER, LogBook, serverOf } from "./world.js";
 
@@ -179,6 +181,72 @@ describe("a server", () => {
 });
 
 describe("a slow link", () => {
+  /** Connects over a link of 17 KB/s, between kernels with small buffers. */
+  async function thinnest(world: SimWorld): Promise<TcpEnd> {
+    for (const { host } of world.cluster.machines) host.sendBufferBytes = 16 << 10;
+    const end = world.connect({ limits: { rpcTimeoutMs: 300_000 } });
+    await end.ready();
+    world.speed = 17;
+    return end;
+  }
+
+  test("of 17 KB/s carries a large request and its large reply", () =>
+    story(async (world) => {
+      const large = "x".repeat(1_000_000);
+      const end = await thinnest(world);
+      const { value, ms } = await world.timed(() => end.call("Test.Echo", large));
+      expect(value).toEqual({ args: large });
+      expect(ms).toBeLessThan((2.05 * large.length) / 17);
+    }));
+
+  test("does not delay giving up on a server that falls silent during a large request", () =>
+    story(async (world) => {
+      const end = await thinnest(world);
+      const call = end.call("Test.Size", "x".repeat(1_000_000));
+      await world.sleep(8000);
+      world.cut();
+      const { value, ms } = await world.timed(() => call);
+      expect(value).toBeNull();
+      expect(ms).toBeLessThanOrEqual(6000);
+    }));
+
+  test("ends a call whose request no longer arrives, although the server can still send", () =>
+    story(async (world) => {
+      const end = await thinnest(world);
+      const call = end.call("Test.Size", "x".repeat(1_000_000));
+      await world.sleep(8000);
+      world.cluster.link(1, 0).cut();
+      const { value, ms } = await world.timed(() => call);
+      expect(value).toBeNull();
+      expect(ms).toBeLessThanOrEqual(7000);
+    }));
+
+  test("does not save a caller that pings but never reads", () =>
+    simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
+      const world = new SimWorld(runtime);
+      const [server, client] = world.processes as [Process, Process];
+      const listener = server.sockets.makeListener();
+      const accepted = new Promise<Socket>((resolve) => void listener.on("connection", resolve));
+      listener.listen({ host: "s0", port: PORT }, () => {});
+      const socket = client.sockets.connect({ host: "s0", port: PORT });
+      const ignore = { onFrame() {}, onClose() {} };
+      new Channel(socket, ignore, client, 1 << 24, true).watch(600_000, 1000);
+      socket.pause();
+
+      const served = await accepted;
+      const { value: error, ms } = await world.timed(
+        () =>
+          new Promise((onClose) => {
+            const channel = new Channel(served, { ...ignore, onClose }, server, 1 << 24, true);
+            channel.watch(5000, null);
+            channel.send(FrameKind.reply, 1, null, new Uint8Array(8 << 20));
+          }),
+      );
+      expect(error.message).toMatch(/took no data/);
+      expect(ms).toBeGreaterThan(5000);
+      expect(ms).toBeLessThan(25_000);
+    }));
+
   test("delays each byte, and small requests overtake large ones", () =>
     story(async (world, end) => {
       world.speed = 1000;

@@ -9,7 +9,7 @@
 //   dormant -> active    It sends or receives something, or it has been dormant for the longest time allowed.
 //   either  -> closed    This state is final.
 
-import type { Clock, Runtime, Socket, TimerHandle } from "../../runtime/index.js";
+import { MIN_BYTES_PER_MS, type Clock, type Runtime, type Socket, type TimerHandle } from "../../runtime/index.js";
 import { DisconnectedError, FrameError } from "../errors.js";
 import { FrameDecoder, FrameKind } from "./frames.js";
 import { BufferCharge, Memory } from "../limits/memory.js";
@@ -86,6 +86,8 @@ export class Channel {
   #hasDrained = false;
   #receivedAtMs: number;
   #drainedAtMs: number;
+  /** The bytes of the last flush that the kernel did not take at once. */
+  #undrainedBytes = 0;
   /** The total time for which this process was stalled while the channel was open. */
   #stalledMs = 0;
   /** The timer of the next idle check, or of the end of dormancy. */
@@ -143,6 +145,11 @@ export class Channel {
     return this.#decoder.heldBytes + this.#outbox.queuedBytes;
   }
 
+  /** Whether a frame has begun to arrive, and more of it has arrived in the last ping interval. */
+  get isReceivingFrame(): boolean {
+    return this.#decoder.pendingBytes > 0 && this.missedPings === 0;
+  }
+
   /** Charges this channel's buffers to `memory`. Call it once, before anything is buffered. */
   countIn(memory: Memory): void {
     this.#frameCharge = new BufferCharge(memory);
@@ -172,8 +179,8 @@ export class Channel {
   // ---- the keep-alive -----------------------------------------------------------------------------------------------
 
   /**
-   * Starts the keep-alive, a periodic check that closes the channel if it receives nothing, or cannot send, for
-   * `idleMs`. Each check also sends a ping, unless `pingMs` is null.
+   * Starts the keep-alive, a periodic check that closes the channel if it receives nothing for `idleMs`, or if the
+   * caller does not read its replies. Each check also sends a ping, unless `pingMs` is null.
    */
   watch(idleMs: number, pingMs: number | null): void {
     this.#idleMs = idleMs;
@@ -222,8 +229,12 @@ export class Channel {
   /** Returns the error that closes the channel if either direction is stuck, and otherwise null. */
   #stuckError(nowMs: number): Error | null {
     const idleMs = this.#idleMs;
-    if (nowMs - this.#drainedAtMs >= idleMs) {
-      return new DisconnectedError(`the other side took no data for ${idleMs} ms`);
+
+    // A socket reports progress only once the kernel has taken a whole flush, which takes long on a thin link. The
+    // calling side needs no such check: a server that receives nothing closes its end, and so falls silent.
+    const drainTimeoutMs = idleMs + Math.round(this.#undrainedBytes / MIN_BYTES_PER_MS);
+    if (this.#isServing && nowMs - this.#drainedAtMs >= drainTimeoutMs) {
+      return new DisconnectedError(`the other side took no data for ${drainTimeoutMs} ms`);
     }
     if (nowMs - this.#receivedAtMs >= idleMs && !this.#isPaused) {
       return new DisconnectedError(`the other side was silent for ${idleMs} ms`);
@@ -412,6 +423,7 @@ export class Channel {
   };
 
   #onFlushed(): void {
+    this.#undrainedBytes = this.#outbox.isBlocked ? this.#socket.writableLength : 0;
     this.#updateQueueCharge();
     if (!this.#isPaused || this.#outbox.queuedBytes >= this.#pauseAtBytes / 2) return;
     this.#isPaused = false;

@@ -1,7 +1,7 @@
+import { MIN_BYTES_PER_MS } from "../../runtime/index.js";
+
 /** The grace period before an incoming frame must meet the minimum average transfer rate. */
 const GRACE_MS = 5000;
-/** The minimum rate at which a frame must arrive, in bytes per millisecond. */
-const MIN_BYTES_PER_MS = 16;
 /**
  * The minimum rate also applies in each span of this length, or a sender could send most of a frame at once and stall.
  */

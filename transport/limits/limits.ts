@@ -75,7 +75,7 @@ export const transportLimits = {
    * often, and both sides suspend the idle timeout in between.
    */
   pingMs: duration(1000),
-  /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
+  /** The idle timeout: a connection that receives nothing for this long is closed and reopened. */
   idleMs: duration(5000),
   /** The initial reconnect backoff. It doubles with each attempt, and jitter subtracts up to half of it. */
   backoffMinMs: duration(50),
