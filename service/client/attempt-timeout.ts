@@ -5,7 +5,7 @@
 import type { Servers } from "./servers.js";
 
 /** The initial timeout, which is also the minimum. */
-const ATTEMPT_TIMEOUT_MS = 1000;
+export const ATTEMPT_TIMEOUT_MS = 1000;
 const MAX_ATTEMPT_TIMEOUT_MS = 16_000;
 /**
  * A slow reply raises the timeout to at most this. The leader may have been waiting for its quorum, and the next leader

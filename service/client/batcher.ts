@@ -20,7 +20,7 @@
 
 import { MICROTASK } from "../../runtime/index.js";
 import { Backlog } from "./backlog.js";
-import { endEarly, fail, type Call, type CallQueue } from "./call.js";
+import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
 import type { BatcherOptions } from "./batcher-options.js";
 import type { EarlyCopy } from "./copy.js";
 import type { RequestKind } from "./last-replies.js";
@@ -196,6 +196,11 @@ export abstract class Batcher implements CallQueue {
     // A query whose result takes long moves to a batcher of its own (query-batcher.ts), but stays listed in its old
     // request. Leave such queries out. A call's `carrier` is its current batcher.
     return calls.filter((call) => !call.isOver && call.carrier === this);
+  }
+
+  /** @internal The size of the current request, or 0 if there is none. */
+  get bytesInRequest(): number {
+    return bytesOf(this.#request?.calls ?? []);
   }
 
   /** Clears the batcher's timers. */

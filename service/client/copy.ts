@@ -21,6 +21,8 @@ export interface EarlyCopy {
 export interface CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
+  /** Whether the request in flight is so large that a thin link may need longer for it than the attempt's timeout. */
+  readonly mayBeSlow: boolean;
   /** Stops waiting for the reply to the request in flight. */
   giveUp(): void;
 }
@@ -57,6 +59,10 @@ export class Copy extends Attempt implements LongPoll {
 
   get isLongPoll(): boolean {
     return this.#sender.isLongPoll;
+  }
+
+  get mayBeSlow(): boolean {
+    return this.#sender.mayBeSlow;
   }
 
   setQueued(isQueued: boolean): void {

@@ -26,6 +26,8 @@ export abstract class Attempt extends Linked {
   /** The index of the server's endpoint. */
   abstract readonly target: number;
   abstract readonly isLongPoll: boolean;
+  /** Whether the request is so large that a thin link may need longer for it than the attempt's timeout. */
+  abstract readonly mayBeSlow: boolean;
   /** Abandons the attempt, so that the call is resent to the presumed leader. Does nothing if the attempt has ended. */
   abstract redirect(): void;
 }
@@ -89,7 +91,8 @@ export class Failover {
    * watch.
    */
   add(attempt: Attempt, nowMs: number): void {
-    if (this.#ends.length === 1) return;
+    // With one server, there is no other to probe, but a request that may be slow needs its heartbeats.
+    if (this.#ends.length === 1 && !attempt.mayBeSlow) return;
     attempt.linkBefore(attempt.isLongPoll ? this.#polls : this.#requests);
     this.#hasSentElsewhere ||= attempt.target !== this.#leader;
     if (!attempt.isLongPoll && nowMs < this.#stalledAt) this.#stalledAt = nowMs;
@@ -103,6 +106,11 @@ export class Failover {
   onReply(end: number, reply: Reply, nowMs: number): void {
     this.#noteAlive(end, nowMs);
     if (reply[0] === Status.ok && end === this.#route.target) this.#onLeader(end, nowMs);
+  }
+
+  /** Returns when a server last replied to anything, or -Infinity if it never has. */
+  lastHeardFrom(end: number): number {
+    return this.#repliedAt[end] as number;
   }
 
   close(): void {
@@ -158,9 +166,18 @@ export class Failover {
 
     let leftMs = SUSPECT_MS;
     if (request !== undefined) leftMs = this.#sendProbesIfDue(this.#stalledAt + SUSPECT_MS, request.target, nowMs);
+    if (nowMs >= this.#stalledAt + SUSPECT_MS) this.#sendHeartbeatsForSlowRequests(nowMs);
     if (poll !== undefined) leftMs = Math.min(leftMs, this.#checkHeartbeat(poll.target, nowMs));
     this.#timer = this.#clock.setTimeout(this.#check, Math.ceil(leftMs));
   };
+
+  /** A heartbeat overtakes a large request, so its reply shows that the link is slow and the server is not dead. */
+  #sendHeartbeatsForSlowRequests(nowMs: number): void {
+    for (let each = this.#requests.newer; each !== this.#requests; each = each.newer) {
+      const { mayBeSlow, target } = each as Attempt;
+      if (mayBeSlow) this.#sendUnlessOutstanding(target, this.#methods.rules, [], nowMs);
+    }
+  }
 
   /**
    * Sends a heartbeat to a quiet server that holds long polls, because their silence alone is no sign of failure.

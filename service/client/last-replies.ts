@@ -1,5 +1,5 @@
 import type { LastReply } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/internal.js";
+import { slowLinkOf, type ClientEnd } from "../../labrpc/internal.js";
 import { NotLeaderReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
 import { StallDetector, type RequestKind } from "./stall-detector.js";
 
@@ -73,11 +73,13 @@ export class LastReplies {
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
       const waitedMs = waitingSince === undefined ? 0 : nowMs - waitingSince;
 
+      const { limitReached } = slowLinkOf(end);
+
       // Report the silence if there is no failure to report, or if the silence is long enough to matter more.
       if (failure === undefined || waitedMs >= LATE_MS) {
-        return [{ server: name, said: trouble ?? `no answer for ${Math.round(waitedMs)} ms` }];
+        return [{ server: name, said: trouble ?? limitReached ?? `no answer for ${Math.round(waitedMs)} ms` }];
       }
-      if (failure === "noReply") return [{ server: name, said: trouble ?? "gave no answer" }];
+      if (failure === "noReply") return [{ server: name, said: trouble ?? limitReached ?? "gave no answer" }];
       return [{ server: name, said: describeRefusal(failure) }];
     });
   }

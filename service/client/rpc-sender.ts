@@ -7,10 +7,10 @@
 // The RPC travels through labrpc/network.ts or TCP, and arrives in service/server/handlers.ts. A reply is an array
 // whose first element is its status.
 
-import type { Clock, TimerHandle } from "../../runtime/index.js";
-import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
+import { MIN_BYTES_PER_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { slowLinkOf, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
-import { AttemptTimeout } from "./attempt-timeout.js";
+import { ATTEMPT_TIMEOUT_MS, AttemptTimeout } from "./attempt-timeout.js";
 import type { BatcherOptions } from "./batcher-options.js";
 import type { Call } from "./call.js";
 import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
@@ -22,6 +22,7 @@ import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedRepl
 interface SendingBatcher {
   readonly requestKind: RequestKind;
   readonly hasRequest: boolean;
+  readonly bytesInRequest: number;
   takeAll(): Call[];
 }
 
@@ -54,6 +55,15 @@ export class RpcSender implements CopySender {
 
   get isAwaitingReply(): boolean {
     return this.#inFlight !== null;
+  }
+
+  get mayBeSlow(): boolean {
+    return this.#transferMs > ATTEMPT_TIMEOUT_MS;
+  }
+
+  /** The time that the thinnest link needs for the current request. */
+  get #transferMs(): number {
+    return this.#batcher.bytesInRequest / MIN_BYTES_PER_MS;
   }
 
   beginRequest(): void {
@@ -218,7 +228,7 @@ export class RpcSender implements CopySender {
     if (this.#inFlight === null) return;
 
     const timeoutMs = this.#timeout.ms;
-    const leftMs = this.#inFlight.sentAt + timeoutMs - this.clock.now();
+    const leftMs = this.#waitingSince(this.#inFlight) + timeoutMs - this.clock.now();
     if (leftMs > 0) {
       // While a long poll waits in the endpoint's queue, `Copy.setQueued` makes its `sentAt` Infinity. So cap the
       // delay.
@@ -229,6 +239,20 @@ export class RpcSender implements CopySender {
     this.#timeout.onExpired();
     this.#finishAttempt(null);
   };
+
+  /**
+   * Returns the time from which an attempt's timeout counts. That is when it was sent, unless a large message may still
+   * be crossing a thin link, which another copy would only clog.
+   */
+  #waitingSince({ servers, target, sentAt }: Copy): number {
+    const isReplyArriving = slowLinkOf(servers.ends[target]).isReceiving === true;
+    if (isReplyArriving) return Math.max(sentAt, this.clock.now());
+    if (!this.mayBeSlow) return sentAt;
+
+    // The server answers heartbeats while the request is on its way (failover.ts), so a silent one gets no extra time.
+    const aliveAt = Math.max(sentAt, servers.failover.lastHeardFrom(target));
+    return Math.min(aliveAt, sentAt + this.#transferMs);
+  }
 }
 
 /**
