@@ -17,3 +17,4 @@ export { Window, type InflightRequest } from "./window.js";
 export { chunkAt, IncomingSnapshot, snapshotSenders, type Chunk } from "./snapshots.js";
 export { HeadAt, ServerState } from "./server-state.js";
 export * from "./types.js";
+export { awaitsLargeRequest } from "./retransmission.js";

@@ -15,6 +15,7 @@ import { checkChange } from "./member-changes.js";
 import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
 import { ResidentWindow } from "./paged-entries.js";
 import type { Protocol } from "./protocol.js";
+import { isOverdue, onAcknowledged, onOverdue } from "./retransmission.js";
 import { measureRoundTrip, originalSendTime } from "./round-trips.js";
 import { VOTES_NOT_REQUESTED, type ServerState } from "./server-state.js";
 import { statusOf } from "./status.js";
@@ -346,18 +347,19 @@ export class ServerCore<
     if (follower === undefined) return handle(state, from, message);
 
     // The handler updates the follower's progress, so take the values from before the reply.
-    const { matchIndex: matchIndexBefore, readContext: readRoundBefore } = follower;
+    const { matchIndex: matchIndexBefore, readContext: readRoundBefore, inflightBytes: bytesBefore } = follower;
     const originalSentAt = originalSendTime(state, follower);
     const latestCopySentAt = follower.oldestSentAt;
     handle(state, from, message);
 
+    const hasStored = follower.matchIndex > matchIndexBefore;
     measureRoundTrip(state, follower, matchIndexBefore, originalSentAt, latestCopySentAt);
+    if (hasStored) onAcknowledged(state, follower, bytesBefore - follower.inflightBytes, originalSentAt);
 
     // If the follower is the target of a leadership transfer, it may have caught up.
     state.transfer?.checkProgress(follower);
 
     // A reply that makes progress shows whether the quorum needs this follower.
-    const hasStored = follower.matchIndex > matchIndexBefore;
     const hasConfirmedReads = follower.readContext !== readRoundBefore;
     if (hasStored || hasConfirmedReads) this.#updateDeferral(follower, hasStored);
   }
@@ -436,13 +438,11 @@ export class ServerCore<
     state.heartbeatAt = state.now + state.config.heartbeatMs;
     if (state.config.leaseReads) state.reads.renewLease(state.now);
 
-    // A request is overdue only after more than one heartbeat interval, so that an empty heartbeat goes out between two
-    // retransmissions. A follower with a slow disk answers nothing else in time, and would otherwise seem dead.
-    const overdueMs = Math.max(state.config.electionTimeoutMinMs / 2, 1.5 * state.config.heartbeatMs);
     for (const follower of state.followers) {
-      const isOverdue = state.now - follower.oldestSentAt >= overdueMs;
+      const mayBeLost = state.config.lossyNetwork && isOverdue(state, follower);
+      if (mayBeLost) onOverdue(state, follower);
       // `retreat` abandons the requests in flight, so that the protocol sends their contents again below.
-      if ((isOverdue && state.config.lossyNetwork) || follower.hasLost) follower.retreat();
+      if (mayBeLost || follower.hasLost) follower.retreat();
     }
 
     this.#protocol.heartbeat(state);

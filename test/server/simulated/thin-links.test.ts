@@ -1,0 +1,136 @@
+// @module-tag slow
+// A thin link is slow, not dead. Each cell of this table loads one kind of link, and must finish with at least half of
+// that link carrying new data.
+
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { LinkNetwork } from "../../../sim/index.js";
+import { simulateStore } from "../../../testing/index.js";
+import { SEED } from "../../harness/runner/depth.js";
+import { withNodes } from "../../harness/sim/node-story.js";
+
+/** In bytes per millisecond. */
+const SPEEDS = { "256 kbit/s": 32, "1 Mbit/s": 125, "10 Mbit/s": 1250 };
+const LARGE_BYTES = 500_000;
+/** The link settles while it could carry this much, and is then measured for twice as long. */
+const SETTLING_BYTES = 1_500_000;
+/** The default of 1 MiB would take a whole value at once, and so hide how slowly a socket drains. */
+const SEND_BUFFER_BYTES = 16 << 10;
+
+const SERVERS = ["s0", "s1", "s2"];
+/** The directed links to thin, as pairs of host names. */
+const LINKS = {
+  "a client's link": SERVERS.flatMap((server) => [
+    ["c0", server],
+    [server, "c0"],
+  ]),
+  "the nodes' links": SERVERS.flatMap((from) => SERVERS.filter((to) => to !== from).map((to) => [from, to])),
+};
+
+const LOADS = {
+  "one large value": { callers: 1, bytes: LARGE_BYTES },
+  "256 callers": { callers: 256, bytes: 1000 },
+};
+
+/** Each runs `tell` with a Clerk, the clock, and the network, on which the Clerk's host is "c0". */
+const HOSTS = {
+  async simulateStore(engine, tell) {
+    const spy = vi.spyOn(LinkNetwork.prototype, "host");
+    onTestFinished(() => spy.mockRestore());
+    await simulateStore({ seed: SEED, engine, shrink: false, limitMs: 3_600_000 }, (cluster) =>
+      tell({ clerk: cluster.clerk(), clock: cluster.clock, network: spy.mock.contexts.at(-1) }),
+    );
+  },
+  "whole nodes": (engine, tell, options) =>
+    withNodes(
+      async (cluster) => {
+        const { network } = cluster.cluster;
+        for (const name of [...SERVERS, "c0"]) network.host(name).sendBufferBytes = SEND_BUFFER_BYTES;
+        await cluster.startAll();
+        await tell({ clerk: cluster.connect(options).clerk, clock: cluster.runtime.clock, network });
+      },
+      { settings: { engine }, disk: { syncMs: [1, 3] }, limitMs: 3_600_000 },
+    ),
+};
+
+function thin(network, links, bytesPerMs) {
+  for (const [from, to] of links) network.host(from).linkTo(network.host(to)).mostBytesPerMs = bytesPerMs;
+}
+
+/** Repeats `call` in closed loops. Returns the time of the first call, and the settled share of new data. */
+async function measure(clock, bytesPerMs, { callers, bytes }, call) {
+  const beganAt = clock.now();
+  const settledAt = beganAt + SETTLING_BYTES / bytesPerMs;
+  const endAt = settledAt + (2 * SETTLING_BYTES) / bytesPerMs;
+  let firstMs;
+  let newBytes = 0;
+  const repeat = async (_, caller) => {
+    while (clock.now() < endAt) {
+      await call(caller);
+      firstMs ??= clock.now() - beganAt;
+      if (clock.now() > settledAt && clock.now() <= endAt) newBytes += bytes;
+    }
+  };
+  await Promise.all(Array.from({ length: callers }, repeat));
+  return { firstMs, share: newBytes / (2 * SETTLING_BYTES) };
+}
+
+const cells = Object.keys(SPEEDS).flatMap((speed) =>
+  Object.keys(LINKS).flatMap((links) => Object.keys(LOADS).map((load) => [load, links, speed])),
+);
+
+describe.each(ENGINE_NAMES)("%s", (engine) => {
+  describe.each(Object.keys(HOSTS))("in %s", (host) => {
+    test.each(cells)("%s over %s of %s", (load, links, speed) =>
+      HOSTS[host](engine, async ({ clerk, clock, network }) => {
+        const { bytes } = LOADS[load];
+        const value = "x".repeat(bytes);
+        const lock = await clerk.lock("held");
+        thin(network, LINKS[links], SPEEDS[speed]);
+        const put = (caller) => clerk.put(`key/${caller}`, value);
+        const { firstMs, share } = await measure(clock, SPEEDS[speed], LOADS[load], put);
+
+        expect(share).toBeGreaterThanOrEqual(0.5);
+        if (bytes === LARGE_BYTES) expect(firstMs).toBeLessThan((1.25 * bytes) / SPEEDS[speed]);
+        // A lease needs a log entry now and then, which may wait for longer than its TTL between the nodes.
+        if (links === "a client's link") expect(lock.signal.aborted).toBe(false);
+      }),
+    );
+  });
+});
+
+describe("over a client's link of 256 kbit/s", () => {
+  const bytesPerMs = SPEEDS["256 kbit/s"];
+  const withThinClient = (bytes, tell, options) =>
+    HOSTS["whole nodes"](
+      "raft",
+      async ({ clerk, clock, network }) => {
+        const value = "x".repeat(bytes);
+        await clerk.put("large", value);
+        thin(network, LINKS["a client's link"], bytesPerMs);
+        await tell({ clerk, clock, value });
+      },
+      options,
+    );
+
+  test("gets of a large value use the link", () =>
+    withThinClient(LARGE_BYTES, async ({ clerk, clock }) => {
+      const { firstMs, share } = await measure(clock, bytesPerMs, LOADS["one large value"], () => clerk.get("large"));
+      expect(firstMs).toBeLessThan((1.25 * LARGE_BYTES) / bytesPerMs);
+      expect(share).toBeGreaterThanOrEqual(0.8);
+    }));
+
+  describe.each(["put", "get"])("a %s of 1 MB", (method) => {
+    const call = ({ clerk, value }) => {
+      const limit = { timeoutMs: 50_000 };
+      return method === "put" ? clerk.put("large", value, limit) : clerk.get("large", limit);
+    };
+
+    test("times out with the name of the limit", () =>
+      withThinClient(1_000_000, (scene) => expect(call(scene)).rejects.toThrow("limits.rpcTimeoutMs (20000 ms)")));
+
+    test("succeeds once that limit is raised", () =>
+      withThinClient(1_000_000, call, { limits: { rpcTimeoutMs: 40_000 } }));
+  });
+});
