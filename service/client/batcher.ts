@@ -198,11 +198,6 @@ export abstract class Batcher implements CallQueue {
     return calls.filter((call) => !call.isOver && call.carrier === this);
   }
 
-  /** @internal The size of the current request, or 0 if there is none. */
-  get bytesInRequest(): number {
-    return bytesOf(this.#request?.calls ?? []);
-  }
-
   /** Clears the batcher's timers. */
   close(): void {
     this.#sender.close();
@@ -218,7 +213,7 @@ export abstract class Batcher implements CallQueue {
     this.#request = request;
 
     this.#retryLoop.beginRequest();
-    this.#sender.beginRequest();
+    this.#sender.beginRequest(bytesOf(request.calls));
     this.#waitingTimer?.beginRequest();
 
     Promise.resolve(this.#attemptUnlessEnded(request)).then(this.#afterFirstAttempt, this.#failRequest);

@@ -21,7 +21,7 @@ export interface EarlyCopy {
 export interface CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
-  /** Whether the request in flight is so large that a thin link may need longer for it than the attempt's timeout. */
+  /** Whether so much is in flight that a thin link may need longer for it than the attempt's timeout. */
   readonly mayBeSlow: boolean;
   /** Stops waiting for the reply to the request in flight. */
   giveUp(): void;

@@ -26,7 +26,7 @@ export abstract class Attempt extends Linked {
   /** The index of the server's endpoint. */
   abstract readonly target: number;
   abstract readonly isLongPoll: boolean;
-  /** Whether the request is so large that a thin link may need longer for it than the attempt's timeout. */
+  /** Whether so much is in flight that a thin link may need longer for it than the attempt's timeout. */
   abstract readonly mayBeSlow: boolean;
   /** Abandons the attempt, so that the call is resent to the presumed leader. Does nothing if the attempt has ended. */
   abstract redirect(): void;

@@ -22,7 +22,6 @@ import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedRepl
 interface SendingBatcher {
   readonly requestKind: RequestKind;
   readonly hasRequest: boolean;
-  readonly bytesInRequest: number;
   takeAll(): Call[];
 }
 
@@ -38,6 +37,8 @@ export class RpcSender implements CopySender {
   readonly #options: BatcherOptions;
   readonly #timeout: AttemptTimeout;
   #timer: TimerHandle | undefined;
+  /** The size of the current request, or 0 if there is none. */
+  #requestBytes = 0;
   /** The copy of the current attempt, or null between attempts. */
   #inFlight: Copy | null = null;
   /** A successful reply that arrived after its attempt had ended. The next attempt uses it if it has the same key. */
@@ -61,16 +62,24 @@ export class RpcSender implements CopySender {
     return this.#transferMs > ATTEMPT_TIMEOUT_MS;
   }
 
-  /** The time that the thinnest link needs for the current request. */
+  /** The time that the thinnest link needs for the current request, and for those that may be ahead of it. */
   get #transferMs(): number {
-    return this.#batcher.bytesInRequest / MIN_BYTES_PER_MS;
+    return this.isLongPoll ? 0 : this.#options.window.currentBytes / MIN_BYTES_PER_MS;
   }
 
-  beginRequest(): void {
+  #setRequestBytes(bytes: number): void {
+    if (this.isLongPoll) return;
+    this.#options.window.currentBytes += bytes - this.#requestBytes;
+    this.#requestBytes = bytes;
+  }
+
+  beginRequest(bytes: number): void {
+    this.#setRequestBytes(bytes);
     this.#timeout.beginRequest(this.#options.servers);
   }
 
   onIdle(): void {
+    this.#setRequestBytes(0);
     this.#lateReply = null;
   }
 

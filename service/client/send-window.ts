@@ -40,6 +40,8 @@ export class SendWindow {
    * wait for no disk sync, and next to them every write on a slow disk would look queued.
    */
   rttMs = 0;
+  /** @internal The bytes of the current request of each of the pool's batchers, which all queue for the same link. */
+  currentBytes = 0;
   #hasSample = false;
   /** The size of the window. */
   #maxBytes = INITIAL_BYTES;

@@ -48,14 +48,20 @@ const HOSTS = {
         const { network } = cluster.cluster;
         for (const name of [...SERVERS, "c0"]) network.host(name).sendBufferBytes = SEND_BUFFER_BYTES;
         await cluster.startAll();
-        await tell({ clerk: cluster.connect(options).clerk, clock: cluster.runtime.clock, network });
+        const client = cluster.connect(options);
+        await tell({ client, clerk: client.clerk, clock: cluster.runtime.clock, network });
       },
       { settings: { engine }, disk: { syncMs: [1, 3] }, limitMs: 3_600_000 },
     ),
 };
 
 function thin(network, links, bytesPerMs) {
-  for (const [from, to] of links) network.host(from).linkTo(network.host(to)).mostBytesPerMs = bytesPerMs;
+  const linkOf = (from, to) => network.host(from).linkTo(network.host(to));
+  for (const [from, to] of links) {
+    linkOf(from, to).mostBytesPerMs = bytesPerMs;
+    // A client has one uplink, so a copy to another server takes its share too.
+    if (from === "c0") linkOf(from, to).pipe = linkOf(from, "s0").pipe;
+  }
 }
 
 /** Repeats `call` in closed loops. Returns the time of the first call, and the settled share of new data. */
@@ -105,11 +111,11 @@ describe("over a client's link of 256 kbit/s", () => {
   const withThinClient = (bytes, tell, options) =>
     HOSTS["whole nodes"](
       "raft",
-      async ({ clerk, clock, network }) => {
+      async ({ client, clerk, clock, network }) => {
         const value = "x".repeat(bytes);
         await clerk.put("large", value);
         thin(network, LINKS["a client's link"], bytesPerMs);
-        await tell({ clerk, clock, value });
+        await tell({ client, clerk, clock, value });
       },
       options,
     );
@@ -119,6 +125,13 @@ describe("over a client's link of 256 kbit/s", () => {
       const { firstMs, share } = await measure(clock, bytesPerMs, LOADS["one large value"], () => clerk.get("large"));
       expect(firstMs).toBeLessThan((1.25 * LARGE_BYTES) / bytesPerMs);
       expect(share).toBeGreaterThanOrEqual(0.8);
+    }));
+
+  test("256 callers with a Clerk each use the link", () =>
+    withThinClient(1000, async ({ client, clock, value }) => {
+      const clerks = Array.from({ length: 256 }, () => client.makeClerk());
+      const put = (caller) => clerks[caller].put(`key/${caller}`, value);
+      expect((await measure(clock, bytesPerMs, LOADS["256 callers"], put)).share).toBeGreaterThanOrEqual(0.8);
     }));
 
   describe.each(["put", "get"])("a %s of 1 MB", (method) => {
