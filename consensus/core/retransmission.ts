@@ -18,7 +18,10 @@ interface Leader {
   readonly config: ReplicaConfig;
 }
 
-/** The time after which a small request is overdue. */
+/**
+ * The time after which a small request is overdue. It exceeds a heartbeat interval, so that even a silent follower gets
+ * an empty heartbeat between two copies.
+ */
 function overdueMs({ config }: Leader): number {
   return Math.max(config.electionTimeoutMinMs / 2, 1.5 * config.heartbeatMs);
 }
@@ -39,8 +42,9 @@ export function isOverdue(leader: Leader, follower: Progress): boolean {
   return leader.now - follower.oldestSentAt >= timeoutMs;
 }
 
-/** Backs off. Call it before the overdue requests are abandoned. */
+/** Records a resend, and backs off. Call it before the overdue requests are abandoned. */
 export function onOverdue(leader: Leader, follower: Progress): void {
+  follower.overdueAt = leader.now;
   if (!mayBeSlow(leader, follower)) return;
   follower.resendBackoff = Math.min(Math.max(1, 2 * follower.resendBackoff), MAX_BACKOFF);
 }

@@ -24,12 +24,15 @@ function electWithLogs(leader: number[], follower: number[], config = WIDE): Cor
 
 /** Delivers everything between 0 and 1, at heartbeat pace, until the logs are equal; returns the appends it took. */
 function reconcile(cluster: CoreCluster): number {
+  // The heartbeat that accompanies the resend of the dropped probe is no step of the search.
+  let heartbeatsBesideResends = 0;
   for (let heartbeat = 0; heartbeat < 20; heartbeat++) {
     cluster.tick(0);
+    if (cluster.mail.filter(({ to }) => to === 1).length === 2) heartbeatsBesideResends++;
     cluster.deliverAll();
     if (cluster.core(0).state.progressOf(1)!.matchIndex === cluster.core(0).state.log.lastIndex) {
       expect(cluster.logTerms(1).join(" ") === cluster.logTerms(0).join(" ")).toBe(true);
-      return cluster.count({ from: 0, to: 1, type: "appendEntries" });
+      return cluster.count({ from: 0, to: 1, type: "appendEntries" }) - heartbeatsBesideResends;
     }
   }
   throw new Error("the logs do not become equal");

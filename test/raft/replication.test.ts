@@ -100,7 +100,7 @@ describe("losses", () => {
     expect(cluster.lose({ to: 1 })).toHaveLength(1);
     expect(cluster.mail).toEqual([]);
     cluster.tick(0);
-    expect(sizes(cluster.mail.filter(({ to }) => to === 1))).toEqual([1, 0]);
+    expect(sizes(cluster.mail.filter(({ to }) => to === 1))).toEqual([1]);
     cluster.deliverAll();
     expect(cluster.committed(0)).toEqual(["x"]);
     // A reply resets the failure count.
