@@ -254,8 +254,9 @@ async function measureSales(): Promise<void> {
 async function main(): Promise<void> {
   const { rival, dir } = options;
   const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
-    if (["regions", "failover", "restart", "sale"].includes(name))
+    if (["regions", "failover", "restart", "sale"].includes(name)) {
       throw new Error(`the part ${name} needs a run of its own`);
+    }
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;

@@ -14,10 +14,10 @@ async function start(cluster, id, settings = {}) {
   const { clock } = cluster.runtime;
   const port = { reasons: [] };
   const measure = async ({ isOn, ended }) => {
-    let isOver = false;
-    void ended.then(() => (isOver = true));
+    const hold = { isOver: false };
+    void ended.then(() => (hold.isOver = true));
     let heldMs = 0;
-    for (; !isOver; await clock.sleep(1)) if (isOn()) heldMs++;
+    for (; !hold.isOver; await clock.sleep(1)) if (isOn()) heldMs++;
     return heldMs;
   };
   const etcd = socketlessEtcd((_, { grpcHold }) => (port.heldMs = measure(grpcHold)));
@@ -72,9 +72,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   test("a restarted node holds until it has caught up, also under load, and its start does not wait", () =>
     withFollowerDown(async ({ cluster, clerk, leader, follower }) => {
       const { commitIndex } = kvOf(cluster, leader);
-      let isLoaded = true;
+      const load = new AbortController();
       const callers = Array.from({ length: 8 }, async () => {
-        while (isLoaded) await clerk.put("busy", "v");
+        while (!load.signal.aborted) await clerk.put("busy", "v");
       });
       cluster.isolate(follower);
       const { heldMs, startMs } = await start(cluster, follower);
@@ -85,7 +85,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(await heldMs).toBeLessThan(6 * ELECTION_TIMEOUT_MS);
       expect(kvOf(cluster, follower).appliedIndex).toBeGreaterThanOrEqual(commitIndex);
       expect(startMs).toBeLessThan(100);
-      isLoaded = false;
+      load.abort();
       await Promise.all(callers);
     }));
 

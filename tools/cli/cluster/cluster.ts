@@ -176,8 +176,8 @@ function etcdctlText(dataDir: string, nodes: readonly Planned[], environment: Ou
   const user = `"root:$(cat ${shellWord(join(dataDir, SECRET_FILE))})"`;
   // A variable keeps the secret out of the list of processes too.
   const login = process.platform === "win32" ? `$env:ETCDCTL_USER=${user};` : `ETCDCTL_USER=${user}`;
-  const authority = hasTls ? " --cacert=CA_FILE" : "";
-  return `or with etcd's client: ${login} etcdctl --endpoints=${endpoints.join(",")}${authority} put greeting hello\n`;
+  const etcdctl = hasTls ? "etcdctl --cacert=CA_FILE" : "etcdctl";
+  return `or with etcd's client: ${login} ${etcdctl} --endpoints=${endpoints.join(",")} put greeting hello\n`;
 }
 
 /** The nodes warn of this too, but only in their log files. */
