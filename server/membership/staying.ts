@@ -16,7 +16,7 @@ import { withTransferOptions, type MemberList } from "../../consensus/index.js";
 import { supports } from "../../service/internal.js";
 
 import { displace, RemovedError } from "../identity/admission.js";
-import { mayBe, newestOf, provesRemoval, type Self } from "../protocol/standing.js";
+import { newestOf, provesRemoval, showsDropped, type Self } from "../protocol/standing.js";
 import {
   flagsToReach,
   hasSuccessorHere,
@@ -97,7 +97,7 @@ export class Staying {
         this.#checkRemoval(report);
         // A peer may know newer desired members than this node has applied.
         if (report.desired !== null && knowsReporter(this.#options, report)) cluster.hear(report.desired);
-        await this.#resignIfUnwanted(report);
+        await this.#resignIfDropped(report);
 
         // Record an unmet founder's incarnation. A reporter that `hasJoined` is not the founder, but its successor.
         const { node, hasJoined, incarnation } = report;
@@ -136,19 +136,26 @@ export class Staying {
   }
 
   /**
-   * Transfers leadership if a peer knows newer desired members that lack this node. The system group, which stores the
-   * desired members, may drop this node before the node has applied that list. A group that the node leads would then
-   * never change its members.
+   * Transfers leadership if some group has dropped this node. Each group changes its members at its own pace, so
+   * another may keep this node for long, for example because the new node has died. Outside the system group, this node
+   * can no longer confirm the users, and would refuse all their requests.
    */
-  async #resignIfUnwanted({ desired }: Report): Promise<void> {
+  async #resignIfDropped(report: Report): Promise<void> {
     const { cluster } = this.#options;
-    if (desired === null || desired.generation <= (cluster.desired()?.generation ?? 0)) return;
-    if (desired.members.some((member) => mayBe(member, this.#self))) return;
-    const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+    const generation = report.desired?.generation ?? 0;
+    const isOutdated = generation < (cluster.desired()?.generation ?? 0);
+    if (isOutdated || !showsDropped(report, this.#self)) return;
+
     const transfers = cluster.logs.map(async (log) => {
       // If a group's members are newer than the peer's desired ones, the report is out of date for it.
-      if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
-      await log.transferLeadership(undefined, withTransferOptions({ among: voters }, { timeoutMs: CHECK_MS }));
+      const { latest } = log.members();
+      if (!log.getState().isLeader || latest.generation > generation) return;
+
+      // A successor that was dropped too would only pass the leadership on, and each new leader delays the change.
+      const kept = latest.members.filter((member) => !showsDropped(report, member)).map(({ id }) => id);
+      const canLead = log.status().followers.some(({ id, active, isVoter }) => active && isVoter && kept.includes(id));
+      if (!canLead) return;
+      await log.transferLeadership(undefined, withTransferOptions({ among: kept }, { timeoutMs: CHECK_MS }));
     });
     // A transfer that fails is repeated at the next check.
     await Promise.allSettled(transfers);

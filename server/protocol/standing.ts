@@ -110,3 +110,9 @@ export function provesRemoval({ lists, desired }: Standing, self: Self, addedAt:
   const all = desired === null ? lists : [...lists, desired];
   return isRecent && !all.some(({ members }) => members.some((member) => mayBe(member, self)));
 }
+
+/** Whether a peer reports that the removal of `node` has begun: the desired members lack it, and so does some group. */
+export function showsDropped({ lists, desired }: Standing, node: Self): boolean {
+  const lacksNode = ({ members }: MemberList): boolean => !members.some((member) => mayBe(member, node));
+  return desired !== null && lacksNode(desired) && lists.some(lacksNode);
+}

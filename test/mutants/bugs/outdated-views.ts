@@ -72,4 +72,16 @@ export const outdatedViewMutants: readonly Mutant[] = [
     edits: [["server/peers/reports.ts", "callsAt === undefined ||", "callsAt !== undefined ||"]],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
+  {
+    name: "dropped-leader-keeps-its-groups",
+    bug: "a node that the system group has dropped goes on leading, if it knows the desired members already",
+    edits: [["server/membership/staying.ts", "isOutdated = generation < (", "isOutdated = generation <= ("]],
+    scripts: ["test/server/simulated/membership/dead-successor.test.ts"],
+  },
+  {
+    name: "dropped-nodes-trade-the-leadership",
+    bug: "a dropped leader hands over to a node that was dropped too",
+    edits: [["server/membership/staying.ts", "      if (!canLead) return;\n", ""]],
+    scripts: ["test/server/simulated/membership/dead-successor.test.ts"],
+  },
 ];
