@@ -280,7 +280,11 @@ export class WalStorage implements DurableStorage {
         this.#setHealth({ state: "full", error });
         const mayRetry = await this.#waitForSpace();
         if (!mayRetry) return this.#rejectPending(error);
-        await this.#queueCleanup();
+        try {
+          await this.#queueCleanup();
+        } catch (cleanupError) {
+          return this.#fail(cleanupError);
+        }
         continue;
       }
 
@@ -572,9 +576,13 @@ export class WalStorage implements DurableStorage {
 
     if (this.#health.state === "ok") await this.#rotateIfShrinkingAndSeal();
     if (this.#health.state !== "failed") await this.#recordCleanStop();
-    await this.#snapshots.close();
-    await this.#wal.close();
-    await this.#lock.release();
+
+    // A failed disk may refuse to close or remove a file. The directory must be freed even then.
+    try {
+      await this.#snapshots.close().finally(() => this.#wal.close());
+    } finally {
+      await this.#lock.release();
+    }
   }
 
   /**

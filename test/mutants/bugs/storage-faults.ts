@@ -130,4 +130,10 @@ export const storageFaultMutants: readonly Mutant[] = [
     edits: [["storage/storage.ts", "      await this.#wal.append([encodeRevocation()]);\n", ""]],
     scripts: ["test/storage/folding.test.ts"],
   },
+  {
+    name: "cleanup-error-unhandled",
+    bug: "an I/O error of the cleanup on a full disk is an unhandled rejection, and the waiting writes hang",
+    edits: [["storage/storage.ts", "return this.#fail(cleanupError);", "throw cleanupError;"]],
+    scripts: ["test/storage/shortages.test.ts"],
+  },
 ];
