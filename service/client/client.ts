@@ -259,7 +259,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#track(work);
   }
 
-  /** Runs an operation of several calls as a unit: `close` waits until `work` has finished. */
+  /**
+   * Runs an operation of several calls as a unit: `close` waits until `work` has finished. After `close`, a long poll
+   * of `work` fails with `CLOSED`.
+   */
   track<T>(work: () => Promise<T>): Promise<T> {
     return this.#track(work);
   }
@@ -317,14 +320,16 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /** Whether the client takes a new call. After `close`, it takes only the calls of work that is still finishing. */
-  #accepts(options: InternalCallOptions): boolean {
+  #accepts(isCommand: boolean, options: InternalCallOptions): boolean {
     if (this.#closing === undefined) return true;
 
-    // A tracked call is a step of an operation that `close` waits for. `isPart` is the option's deprecated name.
-    const { isPart, isTracked = isPart === true } = options;
-    if (isTracked && this.#pending > 0) return true;
+    // A tracked call is a step of an operation that `close` waits for. It must not be a long poll, for which `close`
+    // might wait forever. `isPart` and `waits` are the options' deprecated names.
+    const { isPart, isTracked = isPart === true, waits, longPoll = waits } = options;
+    const isLongPoll = !isCommand && longPoll === true;
+    if (isTracked && !isLongPoll && this.#pending > 0) return true;
 
-    // `close` would wait forever for a long poll. The deprecated option `waits` does not count here.
+    // A draining client takes no long poll either. The deprecated option `waits` does not count here.
     return options.longPoll !== true && this.#isDraining?.() === true;
   }
 
@@ -334,7 +339,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
     // `errorBeforeStart` returns an error if the call's timeout or signal is invalid, or has already run out.
     const { name = "the call" } = options;
-    const refused = this.#accepts(options) ? errorBeforeStart(name, options) : new ClosedError();
+    const refused = this.#accepts(isCommand, options) ? errorBeforeStart(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
 
     // Code inside a simulation must not reach a real service. For such a caller, `refuseSimulated` makes the simulation
