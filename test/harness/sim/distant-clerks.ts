@@ -1,6 +1,6 @@
 import { makeClerk, startKVServer, type Clerk } from "../../../kvraft/index.js";
 import type { KVServerOptions } from "../../../kvraft/index.js";
-import { Network, Server, type ClientEnd } from "../../../labrpc/index.js";
+import { makeService, Network, Server, type Caller, type ClientEnd, type Service } from "../../../labrpc/index.js";
 import { Persister } from "../../../raft/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 
@@ -19,6 +19,14 @@ export interface OneServer {
   silence(): void;
 }
 
+const USER: Caller = { role: "client", name: "user" };
+
+/** The labs' network names no caller, and a server asks its guard only about requests that have one. */
+function calledByUser({ name, handlers }: Service): Service {
+  const named = [...handlers].map(([method, handler]) => [method, (args: unknown) => handler(args, USER)]);
+  return makeService(name, Object.fromEntries(named));
+}
+
 /** Starts one server, for clerks that differ in their distance and their wall clocks. */
 export function oneServer(runtime: Runtime, options: Pick<KVServerOptions, "guard"> = {}): OneServer {
   const { clock, random } = runtime;
@@ -34,7 +42,8 @@ export function oneServer(runtime: Runtime, options: Pick<KVServerOptions, "guar
     maxRaftState: -1,
     runtime,
   });
-  network.addServer("server", new Server(server.raft.service, server.service));
+  const service = options.guard === undefined ? server.service : calledByUser(server.service);
+  network.addServer("server", new Server(server.raft.service, service));
   return {
     silence: () => void (isSilent = true),
     clerk({ delayMs = 2, ...others } = {}) {

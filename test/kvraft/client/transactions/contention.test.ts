@@ -144,6 +144,8 @@ describe("transactions that contend for a key", () => {
         200,
       );
       expect(fairWaits).toBeLessThan(20);
+      // A clerk remembers a denial, so at most its check of the queue and its first wait are denied.
+      expect(denials).toBeGreaterThan(0);
       expect(denials).toBeLessThanOrEqual(10);
     }),
   );
