@@ -7,6 +7,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 
 import { simulate, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/index.js";
 import { NameServer, SimResolver } from "../../sim/net/names.js";
+import { NameCache } from "../../transport/dns/name-cache.js";
 import { connectTo, listen, type ConnectOptions, type ListenOptions, type TcpEnd } from "../../transport/index.js";
 import { nodeSockets } from "../../transport/sockets.js";
 import { needs } from "../harness/platform.js";
@@ -193,10 +194,86 @@ test("a race of addresses leaves only its winner open, and nothing if it is canc
     expect(await connectionsAfterThaw()).toEqual([1, 1]);
   }));
 
-describe("a new client of a name whose last address has gone to another cluster", () => {
-  const OURS = { clusterIdentity: () => "0123456789abcdef" };
-  const THEIRS = { clusterIdentity: () => "fedcba9876543210" };
+const OURS = { clusterIdentity: () => "0123456789abcdef" };
+const THEIRS = { clusterIdentity: () => "fedcba9876543210" };
 
+describe("a new client of a name that an earlier client has used", () => {
+  const fail = (): Promise<void> => Promise.reject(new Error("no name server answers"));
+
+  /** Returns the machine that a new client reaches. */
+  async function visit(world: TwoAddresses): Promise<number> {
+    const end = world.connect({ clusterIdentity: () => null });
+    await end.ready();
+    const { machine } = await end.call("Test.Where", {});
+    await end.close();
+    return machine;
+  }
+
+  describe.each([80, 900])("follows the name to another cluster after a lookup of %i ms", (lookupMs) => {
+    test.each<[string, (clock: SimRuntime["clock"]) => Promise<void>]>([
+      ["was quick", async () => {}],
+      ["was slow", (clock) => clock.sleep(2000)],
+      ["has failed", fail],
+    ])("if the previous lookup %s", (_name, previous) =>
+      withTwoAddresses(async (world, { clock }) => {
+        await world.serve(0, THEIRS);
+        await world.serve(1, OURS);
+        world.resolveTo(["s0"]);
+        expect(await visit(world)).toBe(0);
+        world.resolveTo(["s0"], () => previous(clock));
+        expect(await visit(world)).toBe(0);
+        await clock.sleep(10_000);
+
+        world.resolveTo(["s1"], () => clock.sleep(lookupMs));
+        expect(await visit(world)).toBe(1);
+      }),
+    );
+  });
+
+  test.each<[string, (clock: SimRuntime["clock"]) => Promise<void>, number[]]>([
+    ["fails at once", fail, [0, 0, 0]],
+    ["is silent", (clock) => clock.sleep(10_000).then(fail), [1, 0, 0]],
+  ])("reaches its cluster while DNS %s, and waits only for a lookup's first second", (_name, outage, expected) =>
+    withTwoAddresses(async (world, { clock }) => {
+      await world.serve(0, OURS);
+      world.resolveTo(["s0"]);
+      await visit(world);
+
+      world.resolveTo([], () => outage(clock));
+      for (const seconds of expected) {
+        const startMs = clock.now();
+        expect(await visit(world)).toBe(0);
+        expect(Math.round((clock.now() - startMs) / 1000)).toBe(seconds);
+      }
+    }),
+  );
+
+  test("waits for the lookup if an older release in the process has made the cache", () =>
+    withTwoAddresses(async (world, { clock }) => {
+      const { watch } = NameCache.prototype;
+      vi.spyOn(NameCache.prototype, "watch").mockImplementation(function (...args) {
+        const { msUntilSlow: _, ...older } = watch.apply(this, args);
+        return older;
+      });
+      await world.serve(0, THEIRS);
+      await world.serve(1, OURS);
+      world.resolveTo(["s0"]);
+      await visit(world);
+      world.resolveTo(["s1"], () => clock.sleep(900));
+      expect(await visit(world)).toBe(1);
+    }));
+
+  test("does not wait for the lookup once it knows its cluster", () =>
+    withTwoAddresses(async (world, { clock }) => {
+      await world.serve(0, OURS);
+      world.resolveTo(["s0"]);
+      await visit(world);
+      world.resolveTo(["s0"], () => clock.sleep(900));
+      await expect(world.connect(OURS).ready({ timeoutMs: 500 })).resolves.toBeUndefined();
+    }));
+});
+
+describe("a new client of a name whose last address has gone to another cluster", () => {
   /**
    * An earlier client has found our node on machine 0. The node then moves to machine 1, and a stranger takes its
    * address.
@@ -254,20 +331,6 @@ describe("a new client of a name whose last address has gone to another cluster"
       expect(await end.call("Test.Where", {})).toEqual({ machine: 0 });
     }));
 });
-
-test("a new client waits one second for the lookup of a cached name, unless the resolver is known to be slow", () =>
-  withTwoAddresses(async (world, { clock }) => {
-    const secondsToConnect = async (): Promise<number> => {
-      const startMs = clock.now();
-      await world.connect({ clusterIdentity: () => null }).ready();
-      return Math.round((clock.now() - startMs) / 1000);
-    };
-    await world.serve(0);
-    await world.connect().ready();
-    world.resolveTo(["s0"], () => clock.sleep(10_000));
-    expect(await secondsToConnect()).toBe(1);
-    expect(await secondsToConnect()).toBe(0);
-  }));
 
 test.each([
   [300, "node", { nodeId: "n2" }],

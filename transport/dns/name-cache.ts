@@ -9,7 +9,8 @@ import { getOrMake, type Resolver } from "../../runtime/index.js";
 
 const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 2000;
-const SLOW_MS = 1000;
+/** A lookup that takes this long counts as slow. */
+export const SLOW_MS = 1000;
 /**
  * A name without watchers is remembered for this long, so that a series of short-lived clients gets past a slow
  * resolver.
@@ -32,6 +33,11 @@ export interface WatchedName {
   error(): LookupError | null;
   /** Says that the name's lookups fail or are slow, or returns null. */
   trouble(): string | null;
+  /**
+   * Returns the time until the pending lookup counts as slow, or 0 if it does already, or if none is pending. The
+   * method is missing if a copy of release 0.12.0 or earlier has made the process's cache.
+   */
+  msUntilSlow?(): number;
   /**
    * Returns the time since a slow first lookup has succeeded, or 0 while the first lookup is pending. A client restarts
    * its connect timeout from that moment. A first lookup that was quick, or has failed, earns the client no extra time,
@@ -97,6 +103,7 @@ export class NameCache {
       addresses: () => entry.addresses,
       error: () => entry.error,
       trouble: () => this.#troubleOf(entry),
+      msUntilSlow: () => this.#msUntilSlow(entry),
       usableForMs: () => this.#usableForMs(entry),
       refresh: () => this.#request(entry),
       close: () => this.#unwatch(entry, watcher),
@@ -145,6 +152,10 @@ export class NameCache {
 
   #isOverdue({ requestedAtMs }: Entry): boolean {
     return requestedAtMs !== null && this.#resolver.now() - requestedAtMs >= SLOW_MS;
+  }
+
+  #msUntilSlow({ requestedAtMs }: Entry): number {
+    return requestedAtMs === null ? 0 : Math.max(0, requestedAtMs + SLOW_MS - this.#resolver.now());
   }
 
   #usableForMs({ hasAnswer, slowFirstAnswerAtMs }: Entry): number {

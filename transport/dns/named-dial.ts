@@ -2,10 +2,11 @@
 // `Dial`. It takes the addresses from name-cache.ts, and dials them through address-race.ts.
 //
 // The risk of a cached address is that it may have passed to a *wrong server*: another node, or a node of another
-// cluster. A client that knows its cluster's identity notices that in the handshake. A *new client* does not know it
-// yet, and would adopt the first cluster that it meets. So it gets three safeguards here:
+// cluster. Or the name may have passed to another cluster, while the former one still runs at that address. A client
+// that knows its cluster's identity notices a change in the handshake. A *new client* does not know it yet, and would
+// adopt the first cluster that it meets. So it gets three safeguards here:
 //
-// - If no identity is known for the name at all, it waits longer for the lookup (`#headStartMs`).
+// - It dials a cached address only once the lookup has failed or is slow (`#headStartMs`).
 // - At a cached address, it refuses another cluster than the one that answered last time (`#isOtherCluster`).
 // - After a slow lookup, it blames DNS for the first wrong server, and tries again (`#excuseFirstWrongServer`).
 
@@ -16,15 +17,10 @@ import type { Credential } from "../auth/credentials.js";
 import type { CalledNode, DialOwner, DialTarget } from "../dial.js";
 import { DisconnectedError, isWrongServer, RefusedError } from "../errors.js";
 import type { Welcome } from "../handshake.js";
-import type { NameCache, WatchedName } from "./name-cache.js";
+import { SLOW_MS, type NameCache, type WatchedName } from "./name-cache.js";
 
 /** How long an attempt waits for a lookup before it relies on the previous one. A healthy resolver answers sooner. */
 const HEAD_START_MS = 50;
-/**
- * The longer wait for a lookup, for a client that could not tell its own cluster from another one at an outdated
- * address.
- */
-const CAUTIOUS_HEAD_START_MS = 1000;
 
 /**
  * For each connection, the addresses for which `#excuseFirstWrongServer` has already made its excuse. They must outlast
@@ -128,14 +124,14 @@ export class NamedDial implements DialOwner {
 
   /** Returns how long to wait for the lookup before dialling the cached addresses. */
   #headStartMs(): number {
-    const { checksIdentity, port, role } = this.#target;
-    const knownIdentity = this.#target.clusterIdentity() ?? this.#watchedName.clusters.get(port) ?? null;
+    const { checksIdentity, role } = this.#target;
     // A client that checks identities, but knows none, will adopt the cluster that it meets, and refuse any other.
-    const willAdopt = role === "client" && checksIdentity && knownIdentity === null;
+    const willAdopt = role === "client" && checksIdentity && this.#target.clusterIdentity() === null;
     if (!willAdopt) return HEAD_START_MS;
 
-    // A resolver that is known to be slow or failing is not worth the longer wait.
-    return this.#watchedName.trouble() === null ? CAUTIOUS_HEAD_START_MS : HEAD_START_MS;
+    // Only the pending lookup counts, because DNS may have recovered since an earlier one was slow or failed. The wait
+    // runs from that lookup's start, so a silent resolver delays only the clients that come during its first second.
+    return Math.max(HEAD_START_MS, this.#watchedName.msUntilSlow?.() ?? SLOW_MS);
   }
 
   #onAnswer(): void {

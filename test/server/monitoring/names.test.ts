@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 
+import { connect } from "../../../server/internal.js";
 import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { Internal } from "../../../runtime/index.js";
@@ -128,6 +129,50 @@ test("another cluster at a name's old address does not end a client's calls", ()
     await nodes.start(1, own);
     expect(await clerk.get("key")).toBe("value");
   }));
+
+test("a new client writes to the cluster that its name leads to now, although the former one still runs", () =>
+  withNames(2, async (nodes, dns) => {
+    for (const id of [1, 2]) await nodes.start(id, { nodes: [nodes.addressOf(id)] });
+    await nodes.until(() => nodes.running.every((node) => node.status().clusterIdentity !== null));
+    const { runtime, secret } = nodes;
+    const sockets = socketsOf(nodes.cluster.client(0));
+    const putByName = async (value: string): Promise<void> => {
+      const client = connect({ nodes: `store:${nodes.addressOf(1).port}`, secret, runtime, sockets });
+      await client.clerk.put("key", value);
+      await client.close();
+    };
+    dns.assign("store", dns.addressOf("s0"));
+    await putByName("before");
+
+    dns.assign("store", dns.addressOf("s1"));
+    dns.outcomeOf = () => ({ delayMs: 80 });
+    await putByName("after");
+    expect(await Promise.all([1, 2].map((id) => nodes.node(id).clerk.get("key")))).toEqual(["before", "after"]);
+  }));
+
+test.each([
+  ["fails at once", { ...DEAD, ...QUICK }],
+  ["is silent", DEAD],
+])("new clients of one process keep reaching their cluster while DNS %s", (_name, outcome) =>
+  withNames(3, async (nodes, dns) => {
+    await nodes.startAll();
+    const { addresses, runtime, secret } = nodes;
+    const sockets = socketsOf(nodes.cluster.client(0));
+    const incrementAsNewClient = async (): Promise<number> => {
+      const client = connect({ nodes: addresses, secret, runtime, sockets });
+      const count = await client.clerk.increment("visits");
+      await client.close();
+      return count;
+    };
+    await incrementAsNewClient();
+
+    dns.outcomeOf = () => outcome;
+    for (let count = 2; count <= 8; count++) {
+      expect(await incrementAsNewClient()).toBe(count);
+      await runtime.clock.sleep(3000);
+    }
+  }),
+);
 
 test("a client looks a name up again after its old address has led to an empty node", () =>
   withNames(3, async (nodes, dns) => {
