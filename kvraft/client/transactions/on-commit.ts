@@ -42,7 +42,7 @@ const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (key
  * therefore commit first, if the earlier one is still reading other keys or has to run again.
  *
  * Below cluster version 5, the transaction reads the key and puts the sum, which is slower. Below version 3, that put
- * also removes the key's TTL.
+ * cannot keep a TTL, so the transaction rejects with `VersionError` if the key has one.
  *
  * If a sum would be outside its bounds, the transaction writes nothing, and rejects with `OutOfBoundsError`. It runs
  * again instead if a key that it has read has changed.
