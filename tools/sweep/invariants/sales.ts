@@ -88,6 +88,15 @@ export class Sales {
   }
 }
 
+/** Whether a key that the sale increments has had a TTL at some revision from `began` on. */
+export function hasMetTtl({ steps }: Sale, store: ModelStore, began: number): boolean {
+  const incremented = new Set(steps.flatMap((step) => (step.kind === "increment" ? [step.key] : [])));
+  for (let revision = began; revision <= store.revision; revision++) {
+    if (store.at(revision, ACCOUNTS).some(({ key, lease }) => lease !== 0 && incremented.has(key))) return true;
+  }
+  return false;
+}
+
 const keysWrittenBy = (step: Call): string[] => (step.kind === "get" || step.kind === "deleteRange" ? [] : [step.key]);
 
 function callsOf(step: SaleStep): Call[] {

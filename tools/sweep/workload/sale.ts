@@ -5,7 +5,7 @@ import { InvalidArgumentError } from "../../../runtime/index.js";
 import { deleteRangeOnCommit, incrementOnCommit, OutOfBoundsError, VersionError } from "../../../kvraft/internal.js";
 import type { Clerk, KvCallOptions, Transaction } from "../../../kvraft/internal.js";
 import { supports } from "../../../service/internal.js";
-import type { Sale } from "../invariants/sales.js";
+import { hasMetTtl, type Sale } from "../invariants/sales.js";
 import { ACCOUNTS, type SaleStep } from "../plan/workers.js";
 import type { WorkloadContext } from "./context.js";
 
@@ -31,7 +31,9 @@ export async function sell(
     if (error instanceof InvalidArgumentError && mayBeTooLarge) return all.mark("largeRefused");
     // A TTL in a transaction needs cluster version 2, and keeping one needs version 3.
     const mayLackTtls = all.hasHeldGroups || !supports(clusterVersion, "ttlCalls");
-    if (error instanceof VersionError && timed.length > 0 && mayLackTtls) return;
+    if (error instanceof VersionError && mayLackTtls) {
+      if (timed.length > 0 || hasMetTtl(sale, model.store, began)) return;
+    }
     if (!(error instanceof OutOfBoundsError)) throw error;
     sale.outcome = "not done";
     sale.refusal = { key: error.key, value: error.value, began, ended: model.store.revision };
