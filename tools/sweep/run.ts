@@ -220,7 +220,7 @@ class Run {
     // A node needs all the others to be admitted to the cluster. After `heal`, those outside the `core` stay faulty.
     await sim.admitAllNodes();
     sim.heal(sim.core);
-    if (plan.hidesLeader === true) hideLeader(sim);
+    const updateCuts = plan.hidesLeader === true ? hideLeader(sim) : undefined;
     const cancelLivenessTimer = sim.boundLiveness((phrase) => this.#reportStall(sim, load, phrase), {
       oldestCallAtMs: () => load.oldestCallAtMs,
     });
@@ -233,7 +233,7 @@ class Run {
     await this.#coordination?.finish();
     // An unsharded store has a single group.
     const groups = [sim];
-    if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, groups, this.#coordination);
+    if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, groups, this.#coordination, updateCuts);
 
     hub.emit("phase", { phase: "settling" });
     while (!this.#hasConverged(sim)) await clock.sleep(POLL_MS);

@@ -36,12 +36,16 @@ interface Call {
   readonly send: () => Promise<unknown>;
 }
 
-/** Runs the load. It starts over if a leader changes, within the liveness bound. */
+/**
+ * Runs the load. It starts over if a leader changes, within the liveness bound. If the leader is hidden from the
+ * clients, `updateCuts` cuts them off from the current one.
+ */
 export async function runSteadyLoad(
   home: SimulatedCluster,
   { everyMs, rounds }: NonNullable<Plan["steadyLoad"]>,
   groups: readonly SimulatedCluster[],
   context: WorkloadContext | null,
+  updateCuts?: () => void,
 ): Promise<void> {
   const { clock, plan } = home;
   const syncMs = Math.max(...groups.map((group) => syncMsOf(group.plan)));
@@ -75,10 +79,16 @@ export async function runSteadyLoad(
 
   home.onProgress();
   for (let leaders: string | undefined; leaders !== terms();) {
-    // These calls find the leader, open the sessions, and wait until it has caught up.
-    await Promise.all(calls.map(({ send }) => send().catch(onError)));
-    if (leaders === undefined) home.onProgress();
+    const isFirstTry = leaders === undefined;
+    // A client takes long to notice a cut. So the cuts precede the warm-up, and a change of leader during it counts
+    // too.
     leaders = terms();
+    updateCuts?.();
+    // The warm-up: these calls find the leader, open the sessions, and wait until it has caught up.
+    await Promise.all(calls.map(({ send }) => send().catch(onError)));
+    if (isFirstTry) home.onProgress();
+    if (leaders !== terms()) continue;
+
     await Promise.all(Array.from({ length: rounds }, (_, round) => putExpiring(round)));
     const checks: Promise<void>[] = [];
     for (let round = 0; round < rounds && leaders === terms(); round++) {
