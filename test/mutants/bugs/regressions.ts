@@ -159,4 +159,40 @@ export const regressionMutants: readonly Mutant[] = [
     ],
     scripts: ["test/service/session-end.test.ts"],
   },
+  {
+    name: "reverted-new-client-lookup",
+    bug: "a new client does not wait for DNS if its process has used the name, and writes to the name's former cluster",
+    edits: [
+      [
+        "transport/dns/named-dial.ts",
+        "if (!willAdopt) return HEAD_START_MS;",
+        "if (!willAdopt || this.#watchedName.clusters.get(this.#target.port)) return HEAD_START_MS;",
+      ],
+    ],
+    scripts: ["test/server/monitoring/names.test.ts"],
+  },
+  {
+    name: "reverted-recovered-dns",
+    bug: "a new client does not wait for DNS that has recovered, because the previous lookup was slow or failed",
+    edits: [
+      [
+        "transport/dns/named-dial.ts",
+        "if (!willAdopt) return HEAD_START_MS;",
+        "if (!willAdopt || this.#watchedName.trouble() !== null) return HEAD_START_MS;",
+      ],
+    ],
+    scripts: ["test/transport/names.test.ts"],
+  },
+  {
+    name: "reverted-cuts-before-warm-up",
+    bug: "the sweep cuts the steady load off from a hidden leader after the warm-up, and measures the failover",
+    edits: [["tools/sweep/workload/steady-load.ts", "updateCuts?.();", ""]],
+    scripts: ["test/tools/sweep/steady-load.test.ts"],
+  },
+  {
+    name: "reverted-refusal-of-stored-ttl",
+    bug: "the sweep takes cluster version 2's refusal to increment a key that has a TTL for an error",
+    edits: [["tools/sweep/workload/sale.ts", " || hasMetTtl(sale, model.store, began)", ""]],
+    scripts: ["test/tools/sweep/sales.test.ts"],
+  },
 ];
