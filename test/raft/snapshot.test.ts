@@ -245,13 +245,16 @@ describe("sending a snapshot (figure 13)", () => {
     const cluster = behind();
     firstChunk(cluster);
     cluster.crash(1);
+    // The leader learns of the crash from the first losses.
+    cluster.tick(0);
+    for (let loss = 0; loss < 5; loss++) cluster.lose({ to: 1 });
     cluster.sent.length = 0;
     for (let i = 0; i < 20; i++) {
       cluster.tick(0);
       for (let loss = 0; loss < 5; loss++) cluster.lose({ to: 1 });
       cluster.deliverAll({ with: 2 });
     }
-    expect(cluster.count({ to: 1 })).toBeLessThanOrEqual(21);
+    expect(cluster.count({ to: 1 })).toBe(20);
   });
 
   test("heartbeats reach a follower that is being sent a snapshot, and keep it quiet", () => {
