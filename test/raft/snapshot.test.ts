@@ -243,11 +243,11 @@ describe("sending a snapshot (figure 13)", () => {
 
   test("a follower that is down gets one chunk at each heartbeat, no more", () => {
     const cluster = behind();
-    firstChunk(cluster);
+    const chunk = firstChunk(cluster);
     cluster.crash(1);
     // The leader learns of the crash from the first losses.
-    cluster.tick(0);
-    for (let loss = 0; loss < 5; loss++) cluster.lose({ to: 1 });
+    cluster.tellLoss(chunk);
+    cluster.lose({ to: 1 });
     cluster.sent.length = 0;
     for (let i = 0; i < 20; i++) {
       cluster.tick(0);
