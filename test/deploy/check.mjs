@@ -89,6 +89,8 @@ async function systemd() {
   assert.match(rating, /Overall exposure level for kvraft.service: [\d.]+ (OK|SAFE)/);
   assert.equal(unit.MemoryDenyWriteExecute, undefined, "Node's compiler needs executable memory");
   assert.equal(unit.Restart, "always");
+  assert.match(unit.After, /\btime-sync\.target/);
+  assert.doesNotMatch(`${unit.Wants} ${unit.Requires}`, /time/, "a node must start without a time server");
 
   const env = pairs(read("systemd/kvraft.env"), /^(\w+)=(.*)$/gm);
   const command = [program, ...args.map((arg) => arg.replace("${STATE_DIRECTORY}", `/var/lib/${unit.StateDirectory}`))];
