@@ -13,6 +13,8 @@
 export const fake = Symbol.for("kvraft.key.fake");
 /** A clock's own way to run a callback once no microtask is left. */
 export const afterMicrotasks = Symbol.for("kvraft.key.afterMicrotasks");
+/** Returns the time since the machine has booted. */
+export const uptimeMs = Symbol.for("kvraft.key.uptimeMs");
 /** Counts the periodic jobs (`Clerk.every`) that this process runs, by name. */
 export const runningJobs = Symbol.for("kvraft.key.runningJobs");
 /** Counts the calls, watches and jobs that keep the process alive. */

@@ -217,7 +217,11 @@ function suspendedMs(): number {
 }
 
 function readUptimeOffsetMs(): number {
-  return os.uptime() * 1000 - monotonicMs();
+  return uptimeMs() - monotonicMs();
+}
+
+function uptimeMs(): number {
+  return os.uptime() * 1000;
 }
 
 // ---- memory ---------------------------------------------------------------------------------------------------------
@@ -259,6 +263,7 @@ export function realRuntime(seed?: number): Runtime {
     randomBytes: secureRandomBytes,
     timeOfDay: realTimeOfDay,
     suspendedMs,
+    [Internal.uptimeMs]: uptimeMs,
     warn: emitWarning,
     tracer: tracingChannel("kvraft:call"),
     hostname: os.hostname(),

@@ -127,6 +127,8 @@ export interface Runtime {
    * Linux. Leases count that time, so that a lock's `signal` aborts on resume.
    */
   suspendedMs?(): number;
+  /** @internal Returns the time since the machine has booted. Soon after that, its wall clock may not be set yet. */
+  readonly [Internal.uptimeMs]?: () => number;
   /** Optional. Reports a problem that no call can return and for which the program has set no handler. */
   warn?(message: string): void;
   /** Optional. Observes each call of a Clerk. `realRuntime` has the tracing channel "kvraft:call". */

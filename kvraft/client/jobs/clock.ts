@@ -16,6 +16,9 @@
 // still shows 12:00. A jump of an hour is ignored for an hour, so at 13:00 the filtered clock moves to 14:00. If the
 // process is alone, the job follows. If two other processes still show 13:00, the next poll overrules it.
 //
+// A machine without a clock battery boots with the time of its last shutdown, and its clock is set a little later. So a
+// jump soon after the boot is a *correction*. It gets no probation, and the clock begins again as in a new process.
+//
 // A suspend that the runtime reports is no jump: the monotonic clock has stood still, so all offsets move with it.
 
 import { errorWithCode, Internal, type Runtime } from "../../../runtime/index.js";
@@ -33,6 +36,10 @@ export const TOLERANCE_MS = 5000;
 const MAX_DRIFT_MS = 2000;
 /** The longest time for which a jump of the wall clock is ignored. */
 const MAX_PROBATION_MS = 24 * 3_600_000;
+/** A jump can be a correction until the machine has been up for this long. */
+const BOOT_MS = 600_000;
+/** A clock has earned its trust once the job has gone by it for a period, or for this long if that is longer. */
+const MIN_TRUST_MS = 30_000;
 /** The process that runs the job polls the clocks of the others at least this often. */
 export const POLL_INTERVAL_MS = 600_000;
 
@@ -73,12 +80,16 @@ export class JobClock {
   isConfirmed = false;
   /** Whether this process has adopted the result of any poll. */
   hasPolled = false;
+  /** Counts the corrections. */
+  corrections = 0;
   /** The total of the suspends that the offsets include. */
   suspendedMs: number;
 
   #isEstablished = false;
   readonly #runtime: Runtime;
   readonly #listener: ClockListener;
+  /** The monotonic time from which a jump is no correction any more. */
+  readonly #trustedAt: number;
   #wall: number;
   #filtered: number;
   /** The monotonic time at which the wall clock was last seen to match the filtered one. */
@@ -90,12 +101,13 @@ export class JobClock {
   /** The skew that was last reported, so that the same skew is not reported again. */
   #reportedMs = 0;
 
-  constructor(runtime: Runtime, listener: ClockListener) {
+  constructor(runtime: Runtime, periodMs: number, listener: ClockListener) {
     this.#runtime = runtime;
     this.#listener = listener;
     this.suspendedMs = this.#readSuspended();
     this.#wall = this.#filtered = this.#readWall();
     this.#matchedAt = runtime.clock.now();
+    this.#trustedAt = this.#matchedAt + Math.max(periodMs, MIN_TRUST_MS);
   }
 
   /** Whether a test controls the time. The job then keeps to the calendar that it began with, and never doubts it. */
@@ -144,6 +156,7 @@ export class JobClock {
     const jumpMs = wall - this.#wall;
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
+    if (hasJumped && this.#mayBeUnset) return this.#followCorrection(jumpMs);
 
     const gapMs = Math.abs(wall - this.#filtered);
     const isDrift = gapMs <= MAX_DRIFT_MS;
@@ -159,9 +172,29 @@ export class JobClock {
 
     if (!hasJumped) return;
     this.disruptions++;
-    this.#listener.onSkew(
-      `the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`,
-    );
+    const isIgnored = this.#filtered !== wall;
+    const leftMs = this.#matchedAt + probationMs - now;
+    const wait = `; the job ignores that for up to ${describeMs(leftMs)}, or until its processes restart`;
+    this.#listener.onSkew(describeJump(jumpMs) + (isIgnored ? wait : ""));
+  }
+
+  /** Whether the wall clock may not have been set since the boot. Only the real runtime knows the time of the boot. */
+  get #mayBeUnset(): boolean {
+    const uptimeMs = this.#runtime[Internal.uptimeMs]?.() ?? Infinity;
+    return uptimeMs < BOOT_MS && this.#matchedAt < this.#trustedAt;
+  }
+
+  /** Follows the wall clock, and forgets all that earlier polls have found out about the wrong one. */
+  #followCorrection(jumpMs: number): void {
+    this.#followWall();
+    this.#overruled = undefined;
+    this.#shiftMs = 0;
+    this.isConfirmed = false;
+    this.hasPolled = false;
+    this.#isEstablished = false;
+    this.corrections++;
+    this.disruptions++;
+    this.#listener.onSkew(`${describeJump(jumpMs)} soon after the boot, and the job follows it`);
   }
 
   /**
@@ -296,6 +329,10 @@ export class JobClock {
     const timeMs = this.#runtime.timeOfDay?.();
     return timeMs === undefined ? 0 : timeMs - this.#runtime.clock.now();
   }
+}
+
+function describeJump(jumpMs: number): string {
+  return `the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`;
 }
 
 /** Formats the size of a duration. */

@@ -14,7 +14,7 @@
 //
 // The wrong clock stays undetected, and those periods do run, in two cases:
 //
-// - The creator stays the job's only process.
+// - The creator stays the job's only process, unless its clock is corrected by a long time soon after the boot.
 // - The creator exits before it has compared clocks with another process, and before it has noticed that its own clock
 //   was corrected. It checks its clock every ten seconds.
 
@@ -33,6 +33,7 @@ export class JobCreation {
   readonly #runtime: Runtime;
   readonly #clock: JobClock;
   #origin: Origin | undefined;
+  #isCorrectionAccepted = false;
 
   constructor(runtime: Runtime, clock: JobClock) {
     this.#runtime = runtime;
@@ -68,6 +69,16 @@ export class JobCreation {
     if (this.#origin !== undefined) this.#origin = { ...this.#origin, at: this.#origin.at - sleptMs };
   }
 
+  /**
+   * Lets the correction of the clock after a boot (clock.ts) count like a comparison with other processes. Returns
+   * whether that is news.
+   */
+  acceptCorrection(): boolean {
+    const isNews = !this.#isCorrectionAccepted;
+    this.#isCorrectionAccepted = true;
+    return isNews;
+  }
+
   /** Returns the corrected time of the job's creation, or undefined if nothing shows that the creator was behind. */
   correctedMs(storedEstimateMs: number | undefined): number | undefined {
     const clock = this.#clock;
@@ -78,7 +89,7 @@ export class JobCreation {
     }
 
     // A process that has never compared clocks cannot rule out an unreported suspend, and runs the missed periods.
-    if (!clock.hasPolled) return undefined;
+    if (!clock.hasPolled && !this.#isCorrectionAccepted) return undefined;
 
     const byPresentClockMs = this.#origin.at + clock.offset;
     const wasCreatorBehind = byPresentClockMs > this.#origin.timeMs + TOLERANCE_MS;
@@ -86,11 +97,14 @@ export class JobCreation {
   }
 
   /**
-   * Returns the estimate of the job's creation, or undefined unless a forward jump of the wall clock is on probation.
+   * Returns the estimate of the job's creation, or undefined unless the wall clock has jumped forward since then, and
+   * that jump is on probation or was a correction.
    */
   estimateMs(): number | undefined {
     const { wall, filtered } = this.#clock.reading;
-    const hasJumpedForward = wall - filtered > TOLERANCE_MS;
-    return this.#origin !== undefined && hasJumpedForward ? Math.round(this.#origin.at + wall) : undefined;
+    if (this.#origin === undefined) return undefined;
+    const { at, timeMs } = this.#origin;
+    const offsetBeforeJump = this.#clock.corrections > 0 ? timeMs - at : filtered;
+    return wall - offsetBeforeJump > TOLERANCE_MS ? Math.round(at + wall) : undefined;
   }
 }

@@ -117,7 +117,7 @@ export class JobRunner implements Job {
     this.#job = job;
     this.#options = options;
     this.#reporter = new JobReporter(store, options.onError);
-    this.#clock = new JobClock(store.runtime, {
+    this.#clock = new JobClock(store.runtime, periodMs, {
       onSkew: (what) => this.#reporter.reportSkew(`${what}; check the time synchronization`),
       onSuspend: (sleptMs) => this.#creation.onSuspend(sleptMs),
     });

@@ -48,12 +48,15 @@ export class OutageWait {
    * wait is over it is Infinity, so that this holder never waits again.
    */
   #polls: number | undefined;
+  /** The corrections of the clock (clock.ts) when the wait began. Another one makes it begin again. */
+  #corrections: number;
 
   constructor(store: JobStore, clock: JobClock, creation: JobCreation, poll: ClockPoll) {
     this.#store = store;
     this.#clock = clock;
     this.#creation = creation;
     this.#poll = poll;
+    this.#corrections = clock.corrections;
     this.#key = `${store.prefix}.outage`;
   }
 
@@ -63,6 +66,12 @@ export class OutageWait {
    */
   async pollIfOverdue(nextMs: number, periodMs: number, signal: AbortSignal): Promise<boolean> {
     const { clerk, runtime } = this.#store;
+    if (this.#corrections !== this.#clock.corrections) {
+      this.#corrections = this.#clock.corrections;
+      this.#polls = 0;
+      return true;
+    }
+
     const needed = this.#neededPolls(nextMs, periodMs);
     if (this.#polls === undefined && needed > 0) this.#polls = await this.#earlierPolls(nextMs, signal);
     this.#polls ??= 0;
@@ -71,7 +80,9 @@ export class OutageWait {
       this.#polls = Infinity;
       // The period now runs by this clock, so a single process that disagrees later must not change the job's time.
       this.#clock.establish();
-      return false;
+      // Nobody has disputed the correction. So if this process has created the job, it must not make up a long outage.
+      const mayPrecedeCreation = this.#corrections > 0 && needed === LONG_OUTAGE_POLLS;
+      return mayPrecedeCreation && this.#creation.acceptCorrection();
     }
 
     const beganAt = runtime.clock.now();
@@ -80,6 +91,7 @@ export class OutageWait {
     const count = JSON.stringify({ polls: this.#polls, timeMs: Math.round(this.#clock.now()) });
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
     await runtime.clock.sleep(POLL_PAUSE_MS, signal);
+    this.#clock.check();
     this.#poll.reset();
     const lastDoneMs = nextMs - periodMs;
     await this.#poll.update(lastDoneMs, signal);

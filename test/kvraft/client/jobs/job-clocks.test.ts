@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { nextPeriod } from "../../../../kvraft/client/jobs/schedule.js";
 import type { Clerk, EveryOptions, Job, JobRun } from "../../../../kvraft/index.js";
-import type { Runtime } from "../../../../runtime/index.js";
+import { Internal, type Runtime } from "../../../../runtime/index.js";
 import { simulate } from "../../../../sim/index.js";
 import { SEED } from "../../../harness/runner/depth.js";
 import { oneServer, type OneServer } from "../../../harness/sim/distant-clerks.js";
@@ -31,6 +31,8 @@ class Scene {
   skippedMs = 0;
   /** The time for which all processes were suspended, and their monotonic clocks stood still. */
   suspendedMs = 0;
+  /** The time since the boot when the scene began, if the runtime knows it. */
+  uptimeMs: number | undefined;
 
   constructor(runtime: Runtime) {
     this.runtime = runtime;
@@ -47,6 +49,7 @@ class Scene {
     const clerk = this.server.clerk({
       timeOfDay: () => this.now() + state.wrongMs,
       suspendedMs: () => this.suspendedMs,
+      ...(this.uptimeMs !== undefined && { [Internal.uptimeMs]: () => this.uptimeMs + this.runtime.clock.now() }),
     });
     const record = ({ dueMs }: JobRun): void => void this.runs.push({ dueMs, atMs: this.now() });
     const onError = (error: unknown): void => void this.reports.push(String(error));
@@ -71,12 +74,117 @@ function expectOnTime(s: Scene): void {
   expect(s.runs.filter(({ dueMs, atMs }) => Math.abs(atMs - dueMs) > 3000)).toEqual([]);
 }
 
-const scene = (tell: (scene: Scene) => Promise<void>): Promise<void> =>
+const JUST_BOOTED_MS = 5000;
+
+const sceneAt = (uptimeMs: number | undefined, tell: (scene: Scene) => Promise<void>): Promise<void> =>
   simulate({ seed: SEED }, async (runtime) => {
     const made = new Scene(runtime);
+    made.uptimeMs = uptimeMs;
     await made.clerk.put("warm", "");
     await tell(made);
   });
+
+/** Runs a scene on a runtime that does not know the time of the boot, and again on a machine that has just booted. */
+async function scene(tell: (scene: Scene) => Promise<void>): Promise<void> {
+  await sceneAt(undefined, tell);
+  await sceneAt(JUST_BOOTED_MS, tell);
+}
+
+describe("if the clock is set after the boot", () => {
+  const BEHIND_MS = 14 * HOUR;
+  const booted = (tell: (scene: Scene) => Promise<void>) => sceneAt(JUST_BOOTED_MS, tell);
+  const days = (s: Scene): number[] => s.runs.map(({ dueMs }) => (dueMs - START) / DAY);
+
+  /** Starts the processes of a daily job, and sets their clocks after `afterMs`. */
+  async function setClocks(s: Scene, count: number, afterMs: number): Promise<void> {
+    s.skippedMs = DAY - HOUR;
+    const processes: Process[] = [];
+    for (let i = 0; i < count; i++) processes.push(await s.join(-BEHIND_MS, {}, DAY));
+    await s.runtime.clock.sleep(afterMs);
+    for (const each of processes) each.wrongMs = 0;
+    await s.runtime.clock.sleep(2 * HOUR);
+  }
+
+  test.each([
+    [1, 3000],
+    [1, 300_000],
+    [2, 3000],
+    [3, 60_000],
+  ])("a daily job of %d processes runs on time after a correction at %d ms", (count, afterMs) =>
+    booted(async (s) => {
+      await setClocks(s, count, afterMs);
+      expect(s.runs).toEqual([{ dueMs: START + DAY, atMs: expect.closeTo(START + DAY, -3) }]);
+      expect(s.reports[0]).toContain("jumped 14 hours forward soon after the boot, and the job follows it");
+    }),
+  );
+
+  test.each([undefined, HOUR])(
+    "with an uptime of %s ms, a jump is ignored, and the warning says how long",
+    (uptimeMs) =>
+      sceneAt(uptimeMs, async (s) => {
+        await setClocks(s, 1, 3000);
+        expect(days(s)).toEqual([]);
+        expect(s.reports).toEqual([expect.stringContaining("for up to 14 hours, or until its processes restart")]);
+      }),
+  );
+
+  test.each([
+    [PERIOD, false],
+    [HOUR, false],
+    [HOUR, true],
+    [DAY, false],
+  ])(
+    "an older job of %d ms makes up the same periods as after a restart (skipMissed: %s)",
+    async (periodMs, skipMissed) => {
+      const outcomes: number[][] = [];
+      for (const restarts of [false, true]) {
+        await booted(async (s) => {
+          await (await s.join(0, {}, periodMs)).job.close();
+          const downMs = 200.5 * periodMs;
+          s.skippedMs = downMs;
+          const first = await s.join(-downMs, { skipMissed }, periodMs);
+          first.wrongMs = 0;
+          if (restarts) await first.job.close();
+          await (restarts ? s.join(0, { skipMissed }, periodMs) : s.runtime.clock.sleep(1000));
+          await s.runtime.clock.sleep(42_000);
+          outcomes.push(s.runs.map(({ dueMs }) => (dueMs - START) / periodMs));
+        });
+      }
+      expect(outcomes[0]).toContain(200);
+      expect(outcomes[0]).toEqual(outcomes[1]);
+    },
+  );
+
+  test.each([BEHIND_MS, 30 * DAY, START])("a job created %d ms behind makes up no earlier period", (behindMs) =>
+    booted(async (s) => {
+      const first = await s.join(-behindMs);
+      first.wrongMs = 0;
+      await s.pass(4.2);
+      expect(s.periods).toEqual([1, 2, 3, 4]);
+      expect(s.reports.filter((report) => report.includes("will not run"))).toHaveLength(1);
+    }),
+  );
+
+  test("nor do the processes that take over while the creator waits for them", () =>
+    booted(async (s) => {
+      const first = await s.join(-30 * DAY);
+      first.wrongMs = 0;
+      await s.pass(0.7);
+      await first.job.close();
+      for (let i = 0; i < 2; i++) await s.join();
+      await s.pass(2.5);
+      expect(s.periods).toEqual([1, 2, 3]);
+    }));
+
+  test("a majority still outvotes a process whose new time is wrong", () =>
+    booted(async (s) => {
+      const first = await s.join();
+      for (let i = 0; i < 2; i++) await s.join();
+      first.wrongMs = 30 * DAY;
+      await s.pass(3.2);
+      expectOnTime(s);
+    }));
+});
 
 describe.each([1, 2, 3])("after a suspend that the runtime reports, a job of %d Clerks", (clerks) => {
   const sleepFor = async (s: Scene, sleptMs: number): Promise<void> => {
@@ -269,7 +377,8 @@ describe("a job whose creator sees its wall clock jump forward", () => {
       first.wrongMs = 0;
       await s.pass(2.2);
       await first.job.close();
-      s.runs.length = 0;
+      // Unless it has just booted, the creator has ignored the jump, and has run periods by its old clock.
+      if (s.uptimeMs === undefined) s.runs.length = 0;
       for (let i = 0; i < 3; i++) await s.join(0, {}, periodMs);
       await s.pass(1);
       expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2, 3] : []);
