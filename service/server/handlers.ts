@@ -10,7 +10,7 @@
 // arrives as "Ask", and passes the chain `read`. In both chains, `calls` are the request's commands or queries. A
 // command that the client has cancelled is null.
 
-import { decode, encode, Internal, isCount, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { decode, encode, Internal, isCount, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { END_SESSION_CHECKS, EntryKind, NO_SESSION, parseSessionArgs, REGISTER_CHECKS } from "../entries.js";
 import type { Entry, Proof, Slot } from "../entries.js";
@@ -21,6 +21,7 @@ import type { HandlerOptions } from "./options.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
 import { Proposer, type ProposerOptions } from "./proposer.js";
 import { QueryHandler, type Leader } from "./queries.js";
+import { RecentRequests } from "./recent-requests.js";
 import { authorize, refuseInvalid, refuseTooNew, replyToError } from "./refusals.js";
 import { Registrar } from "./registrar.js";
 import type { Rsm } from "./rsm.js";
@@ -35,18 +36,6 @@ import { WriterTracker } from "./write-sharing.js";
  * A client probes for the leader by ending a session that cannot exist. `NO_SESSION` is that session's `[id, token]`.
  */
 const [PROBE_SESSION_ID] = NO_SESSION;
-
-/**
- * The leader's record of a request that it has proposed and not answered yet, by which it recognizes a retry.
- */
-interface InFlightRequest {
-  readonly token: string;
-  readonly firstSeq: number;
-  readonly count: number;
-  /** The number of cancelled commands in the request, which are sent as null. */
-  readonly gaps: number;
-  readonly reply: Promise<Reply>;
-}
 
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
@@ -68,8 +57,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   /** Notices when several sessions write at the same time, which their clients are told. */
   readonly #writers: WriterTracker;
   readonly #queries: QueryHandler<Q, A>;
-  /** The request in flight for each session id. */
-  readonly #inFlight = new RingMap<InFlightRequest>();
+  readonly #recentRequests: RecentRequests;
 
   /**
    * `options` are the user's settings, and `server` has the running parts of this server, such as its log and state.
@@ -101,6 +89,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     const hasSmallResult = (command: C): boolean => this.host.hasSmallResult?.(command) === true;
     this.#sequencer = new Sequencer({ ...server, log: server.rsm.log, proposer, hasSmallResult });
     this.#writers = new WriterTracker(runtime.clock);
+    this.#recentRequests = new RecentRequests(runtime.clock);
     this.#queries = new QueryHandler<Q, A>(this);
   }
 
@@ -158,36 +147,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
   };
 
-  /**
-   * A retry of a request that is still in flight shares its reply, because it would only add to the load that delayed
-   * the first.
-   */
-  readonly #joinRetry: Step<Write<C>> = (write, proceed) => {
-    const { session, token, firstSeq, calls } = write;
-    // Of several pipelined requests, the client retries only the oldest, so the others need no record.
-    const followsOtherRequests = write.oldestSeq !== undefined && write.oldestSeq !== firstSeq;
-    if (followsOtherRequests) return proceed(write);
-
-    const count = calls.length;
-    // A gap is a command that its caller has cancelled.
-    let gaps = 0;
-    for (const command of calls) if (command === null) gaps++;
-    const known = this.#inFlight.get(session);
-    const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
-    // Share the pending reply only if the retry is identical. One that cancels more commands needs its own log entry.
-    if (isRepeated && known.gaps === gaps) return known.reply;
-
-    const reply = proceed(write);
-    if (!(reply instanceof Promise)) return reply;
-
-    const pending: InFlightRequest = { token, firstSeq, count, gaps, reply };
-    const forget = (): void => {
-      if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
-    };
-    this.#inFlight.set(session, pending);
-    reply.then(forget, forget);
-    return reply;
-  };
+  /** A retry shares the reply to its first copy, if that is still in flight or was slow. */
+  readonly #joinRetry: Step<Write<C>> = (write, proceed) => this.#recentRequests.join(write, proceed);
 
   /**
    * Backpressure: the host may hold a write once, to limit the rate of writes. This step comes before `#annotate`,
