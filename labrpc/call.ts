@@ -1,7 +1,7 @@
 // One RPC on the simulated network of MIT's labs (network.ts): its random delays, and the loss of its request or reply.
 // An `End` is a caller's endpoint, and starts a `LabCall` for each call that can reach a server.
 
-import { decode, type Clock, type Random } from "../runtime/index.js";
+import { decode, Internal, type Clock, type Random } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
 import { Refusals } from "./refusals.js";
 import { checkHint, encodeRequest, serve } from "./serve.js";
@@ -89,6 +89,11 @@ export class End implements ClientEnd {
   constructor(name: string, state: NetworkState) {
     this.name = name;
     this.#state = state;
+  }
+
+  /** @internal */
+  [Internal.isUnlimited](): boolean {
+    return true;
   }
 
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {

@@ -1,6 +1,8 @@
 // The RPC contract that the simulated network (network.ts) and the TCP transport both implement. A caller holds one
 // `ClientEnd`, or "end", per server. A server offers `Service`s, which are named sets of handlers.
 
+import type { Internal } from "../runtime/index.js";
+
 /** A call that the server may hold for long. An end may queue it, so that it cannot starve other calls. */
 export interface LongPoll {
   /** True once the caller has stopped waiting. The end then need not send it. */
@@ -31,6 +33,8 @@ export interface ClientEnd {
    * and is null if no problem is known.
    */
   about?(): { readonly name: string; readonly trouble: string | null };
+  /** @internal Whether the link is simulated, and has no limit on its bandwidth. */
+  readonly [Internal.isUnlimited]?: () => boolean;
 }
 
 /** @internal What `about` of a TCP end also says, if its connection works but may be too slow. */

@@ -13,6 +13,8 @@
 export const fake = Symbol.for("kvraft.key.fake");
 /** A clock's own way to run a callback once no microtask is left. */
 export const afterMicrotasks = Symbol.for("kvraft.key.afterMicrotasks");
+/** Whether a simulated RPC endpoint has no limit on its bandwidth, so that no request is slow for its size. */
+export const isUnlimited = Symbol.for("kvraft.key.isUnlimited");
 /** Returns the time since the machine has booted. */
 export const uptimeMs = Symbol.for("kvraft.key.uptimeMs");
 /** Counts the periodic jobs (`Clerk.every`) that this process runs, by name. */

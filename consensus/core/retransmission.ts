@@ -49,7 +49,7 @@ export function onOverdue(leader: Leader, follower: Progress): void {
   follower.resendBackoff = Math.min(Math.max(1, 2 * follower.resendBackoff), MAX_BACKOFF);
 }
 
-/** Ends the backoff if a reply has quickly acknowledged a large request, which was sent at `sentAt`. */
+/** Ends the backoff if a reply has quickly acknowledged a large request, whose last copy was sent at `sentAt`. */
 export function onAcknowledged(leader: Leader, follower: Progress, bytes: number, sentAt: number): void {
   if (bytes > SMALL_BYTES && leader.now - sentAt < overdueMs(leader)) follower.resendBackoff = 0;
 }

@@ -354,7 +354,7 @@ export class ServerCore<
 
     const hasStored = follower.matchIndex > matchIndexBefore;
     measureRoundTrip(state, follower, matchIndexBefore, originalSentAt, latestCopySentAt);
-    if (hasStored) onAcknowledged(state, follower, bytesBefore - follower.inflightBytes, originalSentAt);
+    if (hasStored) onAcknowledged(state, follower, bytesBefore - follower.inflightBytes, latestCopySentAt);
 
     // If the follower is the target of a leadership transfer, it may have caught up.
     state.transfer?.checkProgress(follower);

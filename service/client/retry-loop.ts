@@ -61,6 +61,9 @@ export class RetryLoop {
   tryNextServer(request: Request): boolean {
     const { ends, route } = this.#options.servers;
 
+    // A copy to another server would take half of a thin link. The failure detector still finds a new leader.
+    if (this.#sender.wasOnlySlow) return true;
+
     // `moveOn` follows the leader hint, or else takes an untried server. It returns true if there was none left. A
     // large request may go back to a hinted server that has timed out, because it may only have been slow to arrive.
     if (route.target === this.#sender.lastTarget) return route.moveOn(this.#sender.leaderHint, isLarge(request));

@@ -7,7 +7,7 @@
 // The RPC travels through labrpc/network.ts or TCP, and arrives in service/server/handlers.ts. A reply is an array
 // whose first element is its status.
 
-import { MIN_BYTES_PER_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { Internal, MIN_BYTES_PER_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { slowLinkOf, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { ATTEMPT_TIMEOUT_MS, AttemptTimeout } from "./attempt-timeout.js";
@@ -32,6 +32,8 @@ export class RpcSender implements CopySender {
   lastTarget = 0;
   /** The id of the leader that the reply to the last attempt has named, or null. */
   leaderHint: number | null = null;
+  /** Whether the last attempt got no reply, although its server is alive, and a thin link may be the reason. */
+  wasOnlySlow = false;
 
   readonly #batcher: SendingBatcher;
   readonly #options: BatcherOptions;
@@ -107,6 +109,7 @@ export class RpcSender implements CopySender {
     const { servers } = this.#options;
     this.lastTarget = servers.route.target;
     this.leaderHint = null;
+    this.wasOnlySlow = false;
     // A long poll's timeout may exceed the estimate. `#onTimer` then sets the timer again for the rest of the time.
     this.#timer ??= this.clock.setTimeout(this.#onTimer, this.#timeout.estimateMs);
 
@@ -206,6 +209,7 @@ export class RpcSender implements CopySender {
     const copy = this.#inFlight;
     this.#inFlight = null;
     copy?.abandon();
+    if (reply === null && copy !== null) this.wasOnlySlow = this.#seemsOnlySlow(copy);
 
     if (reply?.[0] === Status.notLeader) this.leaderHint = reply[NotLeaderReplyAt.leader];
     const stopError = reply === null ? null : this.#tallyStoppedServers(reply);
@@ -253,14 +257,26 @@ export class RpcSender implements CopySender {
    * Returns the time from which an attempt's timeout counts. That is when it was sent, unless a large message may still
    * be crossing a thin link, which another copy would only clog.
    */
-  #waitingSince({ servers, target, sentAt }: Copy): number {
+  #waitingSince(copy: Copy): number {
+    const { servers, target, sentAt } = copy;
     const isReplyArriving = slowLinkOf(servers.ends[target]).isReceiving === true;
     if (isReplyArriving) return Math.max(sentAt, this.clock.now());
-    if (!this.mayBeSlow) return sentAt;
+    if (!this.#mayBeOnThinLink(copy)) return sentAt;
 
     // The server answers heartbeats while the request is on its way (failover.ts), so a silent one gets no extra time.
     const aliveAt = Math.max(sentAt, servers.failover.lastHeardFrom(target));
     return Math.min(aliveAt, sentAt + this.#transferMs);
+  }
+
+  /** If the bandwidth has no limit, a late request has been lost or delayed, whatever its size. */
+  #mayBeOnThinLink({ servers, target }: Copy): boolean {
+    return this.mayBeSlow && servers.ends[target]?.[Internal.isUnlimited]?.() !== true;
+  }
+
+  #seemsOnlySlow(copy: Copy): boolean {
+    const recentlyAt = this.clock.now() - ATTEMPT_TIMEOUT_MS;
+    const isAlive = copy.servers.failover.lastHeardFrom(copy.target) > recentlyAt;
+    return copy.sentAt < recentlyAt && isAlive && this.#mayBeOnThinLink(copy);
   }
 }
 

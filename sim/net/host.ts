@@ -236,7 +236,10 @@ export class Host {
   end(to: string, isMeant?: () => boolean): ClientEnd {
     const { network, boot } = this;
     const link = this.linkTo(network.host(to));
-    return { call: (method, args, hint) => network.call(link, boot, method, args, hint, isMeant) as Promise<never> };
+    return {
+      call: (method, args, hint) => network.call(link, boot, method, args, hint, isMeant) as Promise<never>,
+      [Internal.isUnlimited]: () => link.pipe.bytesPerMs === Infinity,
+    };
   }
 
   /** Heals all outgoing links. */

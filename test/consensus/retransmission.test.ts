@@ -78,6 +78,14 @@ describe.each([
     expect(copiesOfNextEntry()).toBe(1);
   });
 
+  test("does not keep its backoff after a loss that one copy has repaired", () => {
+    const cluster = proposing(LARGE);
+    const { kept } = delayEntries(cluster, 300);
+    deliver(cluster, { kept: kept.slice(1) });
+    cluster.propose(0, LARGE);
+    expect(delayEntries(cluster, 1000).gaps).toEqual([300]);
+  });
+
   test("sends a heartbeat beside resent entries, so that a slow disk does not cost it its quorum", () => {
     const cluster = proposing("x", { heartbeatMs: 100, electionTimeoutMinMs: 200, electionTimeoutMaxMs: 400 });
     cluster.holdDisk(1);

@@ -147,3 +147,41 @@ describe("over a client's link of 256 kbit/s", () => {
       withThinClient(1_000_000, call, { limits: { rpcTimeoutMs: 40_000 } }));
   });
 });
+
+describe.each(ENGINE_NAMES)("with %s, a put that takes longer than rpcTimeoutMs over two thin hops", (engine) => {
+  test.each(["direct", "forwarded"])("is replicated once, and returns (%s)", (route) =>
+    withNodes(
+      async (cluster) => {
+        const { network } = cluster.cluster;
+        await cluster.startAll();
+        const { id } = await cluster.leader();
+        if (route === "forwarded") for (const link of cluster.cluster.clientLinks(0, id - 1)) link.cut();
+        const { clerk } = cluster.connect();
+        await clerk.put("warm", "up");
+        await cluster.runtime.clock.sleep(3000);
+
+        thin(network, LINKS["the nodes' links"], SPEEDS["256 kbit/s"]);
+        if (route === "direct") thin(network, LINKS["a client's link"], SPEEDS["256 kbit/s"]);
+        const logBytes = () => cluster.node(id).groupOf("kv").raft.stateSize();
+        const bytesBefore = logBytes();
+        await clerk.put("large", "x".repeat(LARGE_BYTES), { timeoutMs: 120_000 });
+        expect(logBytes() - bytesBefore).toBeLessThan(2 * LARGE_BYTES);
+      },
+      { settings: { engine } },
+    ),
+  );
+});
+
+test("without a limit on the bandwidth, a late large request is resent after a second", () =>
+  simulateStore({ seed: SEED, conditions: { late: 0.05, lateMs: [20_000, 20_000] } }, async (cluster) => {
+    const clerk = cluster.clerk();
+    const value = "x".repeat(LARGE_BYTES);
+    await clerk.put("warm", "up");
+    const times = [];
+    for (let i = 0; i < 40; i++) {
+      const beganAt = cluster.clock.now();
+      await clerk.put("large", value);
+      times.push(cluster.clock.now() - beganAt);
+    }
+    expect(times.filter((ms) => ms >= 1000 && ms < 2000).length).toBeGreaterThan(0);
+  }));
