@@ -89,6 +89,7 @@ export { fitsReserve, heaviestGroup, Shares } from "./scheduling/shares.js";
 export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./encoding/bytes.js";
 export { encode, encodeIntoSharedBuffer, EncodeError, isWellFormed } from "./encoding/codec.js";
 export { decode, DecodeError, decodePooled, valuesDecoded, valuesIn } from "./encoding/decode.js";
+export { isPlainObject } from "./encoding/plain.js";
 export { SnapshotBlob, type BlobFile } from "./encoding/snapshot-blob.js";
 
 // Checks of a call's arguments and options.

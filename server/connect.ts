@@ -17,6 +17,7 @@ import {
   checkOptions,
   checkSettingNames,
   Internal,
+  isPlainObject,
   boolean,
   number,
   realRuntime,
@@ -398,7 +399,7 @@ export function connect(first?: Seeds | WithUnits<ClientSettings>, second?: With
 
     // Only a plain object without a `nodes` property asks to find the cluster. `nodes: undefined` is an error, because
     // a variable that was meant to name the cluster is probably unset.
-    const findsCluster = target?.constructor === Object && !Object.hasOwn(target, "nodes");
+    const findsCluster = (isPlainObject(target) || target?.constructor === Object) && !Object.hasOwn(target, "nodes");
     return new KvClient(findsCluster ? withFoundCluster(target) : target);
   }
 

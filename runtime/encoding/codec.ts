@@ -7,6 +7,7 @@ import type { Packr as TypedPackr } from "msgpackr";
 
 import { isBytes } from "./bytes.js";
 import { MAX_DEPTH } from "./decode.js";
+import { isPlainArray, isPlainObject } from "./plain.js";
 import { errorWithCode } from "../errors.js";
 
 /** A value cannot be encoded. The message gives the path to the offending field. Code `ENCODE`. */
@@ -97,18 +98,26 @@ function scanContainer(value: object, depth: number): boolean {
   }
   if (depth === MAX_DEPTH) return false;
 
-  if (prototype === Array.prototype) {
-    const array = value as unknown[];
-    for (let i = 0; i < array.length; i++) {
-      const element = array[i];
-      // Numbers are most of what the protocols send, so they skip the call. A zero does not, because it may be -0.
-      if (typeof element === "number" && element !== 0) continue;
-      if (!scanValue(element, depth + 1)) return false;
-    }
-    return true;
-  }
+  if (prototype === Array.prototype) return scanElements(value as unknown[], depth);
+  if (prototype === Object.prototype || prototype === null) return scanFields(value, depth);
 
-  if (prototype !== Object.prototype && prototype !== null) return false;
+  // What is left may be plain data of another realm, which msgpackr would take for an instance of a class.
+  mustNormalize = true;
+  if (isPlainArray(value)) return scanElements(value, depth);
+  return isPlainObject(value) && scanFields(value, depth);
+}
+
+function scanElements(array: readonly unknown[], depth: number): boolean {
+  for (let i = 0; i < array.length; i++) {
+    const element = array[i];
+    // Numbers are most of what the protocols send, so they skip the call. A zero does not, because it may be -0.
+    if (typeof element === "number" && element !== 0) continue;
+    if (!scanValue(element, depth + 1)) return false;
+  }
+  return true;
+}
+
+function scanFields(value: object, depth: number): boolean {
   for (const key of Object.keys(value)) {
     if (key === "__proto__" || !isWellFormed(key)) return false;
     if (!scanValue((value as Record<string, unknown>)[key], depth + 1)) return false;
@@ -153,20 +162,19 @@ function findProblem(value: unknown, at: string, ancestors: object[]): string | 
 
 function findContainerProblem(value: object, at: string, ancestors: object[]): string | null {
   if (ancestors.includes(value)) return `${at} is a circular reference, which cannot be encoded`;
-  const prototype: unknown = Object.getPrototypeOf(value);
   if (isBytes(value)) return null;
   if (ancestors.length === MAX_DEPTH) return `${at} is nested more than ${MAX_DEPTH} levels deep`;
 
   const ancestorsOfChildren = [...ancestors, value];
-  if (prototype === Array.prototype) {
-    for (const [i, element] of (value as unknown[]).entries()) {
+  if (isPlainArray(value)) {
+    for (const [i, element] of value.entries()) {
       const problem = findProblem(element, `${at}[${i}]`, ancestorsOfChildren);
       if (problem !== null) return problem;
     }
     return null;
   }
 
-  if (prototype !== Object.prototype && prototype !== null) {
+  if (!isPlainObject(value)) {
     const name: unknown = value.constructor?.name;
     return `${at} is an instance of ${String(name)}; only plain objects, arrays and Uint8Array can be encoded`;
   }
@@ -174,7 +182,7 @@ function findContainerProblem(value: object, at: string, ancestors: object[]): s
     const path = /^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(key) ? `${at}.${key}` : `${at}[${JSON.stringify(key)}]`;
     if (key === "__proto__") return `${at} has a key "__proto__", which cannot be encoded safely`;
     if (!isWellFormed(key)) return `the key ${path} has a lone surrogate, which UTF-8 cannot encode`;
-    const problem = findProblem((value as Record<string, unknown>)[key], path, ancestorsOfChildren);
+    const problem = findProblem(value[key], path, ancestorsOfChildren);
     if (problem !== null) return problem;
   }
   const symbol = Object.getOwnPropertySymbols(value)[0];
@@ -196,12 +204,12 @@ function registerNegativeZero(): void {
 }
 
 /**
- * Copies validated data, replacing each -0 with a `NegativeZero`, and bytes with a view of this realm. This is rare, so
+ * Copies validated data into this realm, and replaces each -0 with a `NegativeZero`. This is rare, so
  * it may be slow.
  */
 function normalize(value: unknown): unknown {
   if (Object.is(value, -0)) return new NegativeZero();
-  if (Array.isArray(value)) return value.map(normalize);
+  if (Array.isArray(value)) return Array.from(value, normalize);
   if (isBytes(value)) return new Uint8Array(value.buffer, value.byteOffset, value.length);
   if (typeof value !== "object" || value === null) return value;
   return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, normalize(field)]));

@@ -2,6 +2,7 @@
 const { mkdtempSync, rmSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
+const v8 = require("node:v8");
 
 const register = require("./scenarios.cjs");
 const registerSimulated = require("./simulated.cjs");
@@ -48,6 +49,56 @@ test("the legacy fake timers hang nothing", async () => {
   expect(await kv.get("a")).toBe("1");
   await kv.close();
   jest.useRealTimers();
+});
+
+describe("what structuredClone returns, which belongs to another realm,", () => {
+  class Account {
+    account = { total: 0, deposits: [] };
+    apply(cents) {
+      this.account.total += cents;
+      this.account.deposits.push(cents);
+      return structuredClone(this.account);
+    }
+    query() {
+      return structuredClone(this.account.deposits);
+    }
+    snapshot() {
+      return [v8.serialize(JSON.stringify(this.account))];
+    }
+    restore(chunks) {
+      this.account = structuredClone(JSON.parse(v8.deserialize(Buffer.concat([...chunks]))));
+    }
+  }
+
+  test("is plain data to checkStateMachine", async () => {
+    expect(structuredClone({}).constructor).not.toBe(Object);
+    const { checkStateMachine } = require("kvraft/testing");
+    await checkStateMachine({
+      machine: () => new Account(),
+      command: (random) => random.int(1, 9),
+      query: () => structuredClone({ of: ["deposits"] }),
+      seeds: 2,
+    });
+  });
+
+  test("is plain data to the encoder, to putJSON, and as options", async () => {
+    const { decode, encode } = require("kvraft/labs");
+    expect(decode(encode(structuredClone({ log: [{ term: 1 }] })))).toStrictEqual({ log: [{ term: 1 }] });
+    const kv = await server.openStore(structuredClone({ timeoutMs: 60_000 }));
+    await kv.putJSON("json", structuredClone({ list: [{}] }), structuredClone({ ttlMs: 60_000 }));
+    expect(await kv.getJSON("json")).toStrictEqual({ list: [{}] });
+    await kv.close();
+  });
+
+  test("stays refused by the encoder if it is a Map, which putJSON still accepts with a warning", async () => {
+    const map = structuredClone(new Map([[1, 2]]));
+    expect(() => require("kvraft/labs").encode(map)).toThrow("an instance of Map");
+    const warn = jest.fn();
+    const kv = await server.openStore({ runtime: { ...require("kvraft").realRuntime(), warn } });
+    await kv.putJSON("map", map);
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining("Object.fromEntries"));
+    await kv.close();
+  });
 });
 
 test("a simulation runs", async () => {
