@@ -95,7 +95,7 @@ hand_in() {
 # None of these has a dependency with a range of versions, so they need no lock file.
 install_tools() {
   npm install --silent --prefix "$scratch/tools" --ignore-scripts --no-audit --no-fund esbuild@0.28.2 "npm@$NEWEST_NPM" \
-    @yarnpkg/cli-dist@4.19.0 @pnpm/exe.linux-x64@12.31.0 @oven/bun-linux-x64@1.5.0 @deno/linux-x64-glibc@2.9.6
+    @yarnpkg/cli-dist@4.19.0 @pnpm/exe.linux-x64@12.31.0 @oven/bun-linux-x64@1.5.0 @deno/linux-x64-glibc@2.9.6 typescript@5.9.3
 }
 
 # The bundle runs in a folder without node_modules, as in a container image.
