@@ -50,6 +50,9 @@ const FORMS = {
   },
 };
 
+/** Returns the function with which a Clerk's buyers run their transactions. */
+export type TransactionOf = (clerk: Clerk) => (body: (tx: Transaction) => Promise<void>) => Promise<void>;
+
 let shopsOpened = 0;
 
 /** Opens a shop whose buyers share these Clerks. */
@@ -57,15 +60,17 @@ export async function kvraftShop(
   clerks: readonly Clerk[],
   form: keyof typeof FORMS,
   functions: Functions = kvraft,
+  transactionOf: TransactionOf = (clerk) => (body) => clerk.transaction(body),
 ): Promise<Shop> {
   const prefix = `${form}-${++shopsOpened}/`;
   const first = clerks[0] as Clerk;
   const stock = async (): Promise<number> => Number(await first.get(`${prefix}stock`));
   await first.put(`${prefix}stock`, String(FIRST_STOCK));
   await first.put(`${prefix}price`, String(PRICE));
+  const transactions = clerks.map(transactionOf);
   return {
     sell: (order, buyer) =>
-      (clerks[buyer % clerks.length] as Clerk).transaction(async (tx) => {
+      transactions[buyer % clerks.length]!(async (tx) => {
         const price = await FORMS[form](tx, prefix, functions);
         tx.putJSON(`${prefix}orders/${order}`, orderOf(price));
       }),
