@@ -98,26 +98,25 @@ function scanContainer(value: object, depth: number): boolean {
   }
   if (depth === MAX_DEPTH) return false;
 
-  if (prototype === Array.prototype) return scanElements(value as unknown[], depth);
-  if (prototype === Object.prototype || prototype === null) return scanFields(value, depth);
-
-  // What is left may be plain data of another realm, which msgpackr would take for an instance of a class.
-  mustNormalize = true;
-  if (isPlainArray(value)) return scanElements(value, depth);
-  return isPlainObject(value) && scanFields(value, depth);
-}
-
-function scanElements(array: readonly unknown[], depth: number): boolean {
-  for (let i = 0; i < array.length; i++) {
-    const element = array[i];
-    // Numbers are most of what the protocols send, so they skip the call. A zero does not, because it may be -0.
-    if (typeof element === "number" && element !== 0) continue;
-    if (!scanValue(element, depth + 1)) return false;
+  let isArray = prototype === Array.prototype;
+  if (!isArray && prototype !== Object.prototype && prototype !== null) {
+    isArray = isPlainArray(value);
+    if (!isArray && !isPlainObject(value)) return false;
+    // This is plain data of another realm, which msgpackr would take for an instance of a class.
+    mustNormalize = true;
   }
-  return true;
-}
 
-function scanFields(value: object, depth: number): boolean {
+  if (isArray) {
+    const array = value as unknown[];
+    for (let i = 0; i < array.length; i++) {
+      const element = array[i];
+      // Numbers are most of what the protocols send, so they skip the call. A zero does not, because it may be -0.
+      if (typeof element === "number" && element !== 0) continue;
+      if (!scanValue(element, depth + 1)) return false;
+    }
+    return true;
+  }
+
   for (const key of Object.keys(value)) {
     if (key === "__proto__" || !isWellFormed(key)) return false;
     if (!scanValue((value as Record<string, unknown>)[key], depth + 1)) return false;
