@@ -41,6 +41,7 @@ export class RpcSender implements CopySender {
   #timer: TimerHandle | undefined;
   /** The size of the current request, or 0 if there is none. */
   #requestBytes = 0;
+  #isUrgent = false;
   /** The copy of the current attempt, or null between attempts. */
   #inFlight: Copy | null = null;
   /** A successful reply that arrived after its attempt had ended. The next attempt uses it if it has the same key. */
@@ -110,6 +111,7 @@ export class RpcSender implements CopySender {
     this.lastTarget = servers.route.target;
     this.leaderHint = null;
     this.wasOnlySlow = false;
+    this.#isUrgent = isUrgent;
     // A long poll's timeout may exceed the estimate. `#onTimer` then sets the timer again for the rest of the time.
     this.#timer ??= this.clock.setTimeout(this.#onTimer, this.#timeout.estimateMs);
 
@@ -259,6 +261,9 @@ export class RpcSender implements CopySender {
    */
   #waitingSince(copy: Copy): number {
     const { servers, target, sentAt } = copy;
+    // An urgent request is small, and its next copy can overtake a backlog on a connection of its own.
+    if (this.#isUrgent) return sentAt;
+
     const isReplyArriving = slowLinkOf(servers.ends[target]).isReceiving === true;
     if (isReplyArriving) return Math.max(sentAt, this.clock.now());
     if (!this.#mayBeOnThinLink(copy)) return sentAt;
