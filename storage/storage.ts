@@ -591,15 +591,23 @@ export class WalStorage implements DurableStorage {
    * is complete without these steps, so they may fail.
    */
   async #recordCleanStop(): Promise<void> {
-    if (this.#wal.lastSyncMs > SLOW_SYNC_MS) return;
+    const hasTimeForSyncs = this.#wal.lastSyncMs <= SLOW_SYNC_MS;
     try {
-      await this.#callbacks.noteClosedEnd?.(this.#wal.closedEnd);
+      if (hasTimeForSyncs) await this.#callbacks.noteClosedEnd?.(this.#wal.closedEnd);
     } catch (error) {
       // Any error but a full disk may mean that the files were moved or taken over. The segment may then be another
       // process's, and must not be trimmed.
       if (!(error instanceof DiskFullError)) return;
       // On a full disk, go on. The end that an earlier stop has stored stays valid, because a segment only grows.
     }
-    await this.#wal.trim().catch(() => {});
+    await this.#trimIfOwned().catch(() => {});
+  }
+
+  /** Trims the segment, which takes no sync. @throws if the directory was moved or taken over */
+  async #trimIfOwned(): Promise<void> {
+    // The listing is the check. A node's disk verifies its locks and open segments before each operation on a path, but
+    // a truncation relies on the last periodic check (directory/file-watch.ts).
+    await this.#directory.disk.list(this.#directory.path);
+    await this.#wal.trim();
   }
 }

@@ -138,7 +138,7 @@ describe.each(["once", "from then on"])("a full disk that fails %s", (duration) 
     });
 
   test.each([
-    ["obsolete", ["close", "open", "remove", "rename", "size", "sync", "syncDirectory", "truncate", "write"]],
+    ["obsolete", ["close", "list", "open", "remove", "rename", "size", "sync", "syncDirectory", "truncate", "write"]],
     ["damaged", ["close", "list", "open", "remove", "rename", "size", "sync", "syncDirectory", "truncate", "write"]],
   ])(
     "at any operation, with %s files: no write hangs or is lost, and close frees the directory",

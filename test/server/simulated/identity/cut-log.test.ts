@@ -102,3 +102,44 @@ test(
     await settled(cluster, 1);
   }),
 );
+
+test.each([600, 2000, 4000])("a stop succeeds on a disk whose syncs take %i ms", (syncMs) =>
+  withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      const { clerk } = cluster.node(1);
+      await clerk.put("k", "a");
+      cluster.machine(1).timing.extraSyncMs = syncMs;
+      await clerk.put("k", "b", { timeoutMs: 60_000 });
+      await stop(cluster, 1);
+
+      cluster.machine(1).timing.extraSyncMs = 0;
+      await cluster.start(1);
+      expect(await cluster.node(1).clerk.get("k")).toBe("b");
+    },
+    { nodes: 1 },
+  ),
+);
+
+test(
+  "a stop ends in time on a disk that stalls after a slow sync, and the node starts again",
+  nodeStory(async (cluster, leader, clerk) => {
+    const id = (leader % 3) + 1;
+    const { clock } = cluster.runtime;
+    const { timing } = cluster.machine(id);
+    timing.extraSyncMs = 600;
+    await clerk.put("k", "b");
+    await clock.sleep(5000);
+    expect(cluster.node(id).status().groups.kv.disk.lastSyncMs).toBeGreaterThan(500);
+
+    const stoppedAt = clock.now();
+    timing.hungUntil = stoppedAt + 60_000;
+    await expect(cluster.node(id).close()).rejects.toMatchObject({ name: "CloseTimeoutError" });
+    expect(clock.now() - stoppedAt).toBeLessThan(6000);
+
+    cluster.crash(id, true);
+    timing.extraSyncMs = 0;
+    await cluster.start(id);
+    await settled(cluster, 2);
+  }),
+);
