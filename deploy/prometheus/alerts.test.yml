@@ -405,6 +405,9 @@ tests:
         values: 3000000000x9 2000000000x90
       - series: 'kvraft_snapshot_bytes{job="kvraft",instance="a",group="kv"}'
         values: 1000000000x100
+      # This node does not know its free space.
+      - series: 'kvraft_snapshot_bytes{job="kvraft",instance="b",group="kv"}'
+        values: 1000000000x100
     alert_rule_test:
       - { alertname: KvraftDiskNearlyFull, eval_time: 14m, exp_alerts: [] }
       - alertname: KvraftDiskNearlyFull

@@ -3,7 +3,7 @@
 
 import type { EtcdStatus, GroupStatus, NodeStatus } from "../protocol/status.js";
 import { fullness, type StoreStatus } from "../protocol/store-status.js";
-import { Counter, Gauge, Histogram, type Registry } from "./prom-client.js";
+import { clearSamples, Counter, Gauge, Histogram, type Registry } from "./prom-client.js";
 
 interface Figures {
   readonly node: NodeStatus;
@@ -80,8 +80,9 @@ export class EtcdMetrics {
     this.#gauges = Object.entries(GAUGES).map(([name, [help, read]]) => [new Gauge({ name, help, registers }), read]);
   }
 
-  /** Copies the figures of a status, before a scrape. */
+  /** Copies the figures of a status, before a scrape. The gauges have no samples until the etcd port is open. */
   update(node: NodeStatus): void {
+    for (const [gauge] of this.#gauges) clearSamples(gauge);
     const { etcd } = node;
     const group = node.groups[this.group];
     if (etcd === undefined || !group?.store) return;

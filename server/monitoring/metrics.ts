@@ -17,7 +17,7 @@ import { EtcdMetrics } from "./etcd-metrics.js";
 import { healthOf } from "./health.js";
 import type { GroupObserver } from "../group/observer.js";
 import { slowMsOf } from "./slowness.js";
-import { Counter, Gauge, Histogram, Registry, type LabelValues } from "./prom-client.js";
+import { clearSamples, Counter, Gauge, Histogram, Registry, type LabelValues } from "./prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
 const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
@@ -402,8 +402,8 @@ export class NodeMetrics {
       labelNames,
       registers: [this.#registry],
       collect: () => {
-        // Without the reset, a removed peer would keep its last value forever.
-        if (labelNames.length > 0) gauge.reset();
+        // Otherwise a removed peer, or a figure that has become unknown, would keep its last value forever.
+        clearSamples(gauge);
         for (const [labels, value] of read()) if (value !== null) gauge.set(labels, value);
       },
     });

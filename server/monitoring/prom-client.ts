@@ -21,3 +21,9 @@ export type Gauge<Label extends string = string> = Prom.Gauge<Label>;
 export type Histogram<Label extends string = string> = Prom.Histogram<Label>;
 export type Registry = Prom.Registry;
 export type { LabelValues } from "prom-client";
+
+/** Removes all samples of a gauge. `reset` alone would give a gauge without labels a sample of 0. */
+export function clearSamples(metric: Gauge): void {
+  metric.reset();
+  metric.remove({});
+}

@@ -144,6 +144,8 @@ function membersOf(voters: number[], learners: number[]): NonNullable<GroupStatu
 test("metrics start at zero, count errors, follow the members, and cover the rules, panels and manual", () =>
   withNodes(
     async (cluster) => {
+      // A disk without a fixed size has no sample of its free space.
+      for (const id of [1, 2, 3]) cluster.machine(id).disk.faults.capacityBytes = 1 << 30;
       const first = await (await cluster.start(1)).metrics();
       for (const name of [
         'elections_total{group="kv"}',
