@@ -15,6 +15,7 @@ import { overviewOf } from "./member-overview.js";
 import { DIFFERS_AGAIN } from "../protocol/comparison.js";
 import { allGroups, DISK_IS_FULL, LAST_COPY, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
+import { MOVE_COPIES } from "../space/shared-blocks.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
@@ -320,7 +321,7 @@ function adviceFor({ status }: Sample, problems: readonly string[], isCoveredByO
   const has = (text: string): boolean => problems.some((problem) => problem.includes(text));
   // The text of `filesGone` includes its remedy.
   if (status?.filesGone !== undefined) return null;
-  if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
+  if (has(DISK_IS_FULL)) return `enlarge its disk, remove other files from it, or delete keys; ${MOVE_COPIES}`;
   if (has("the disk hangs")) return "check its disk";
 
   const stopped = stoppedMachinesOf(status);
@@ -354,7 +355,8 @@ function inodeWarnings({ id, isOutOfInodes }: NodeStatus): Finding[] {
 function diskSpaceWarnings({ id, diskSpace }: NodeStatus): Finding[] {
   if (diskSpace !== "freeing") return [];
   const text = `node ${id} is short of disk space, and is freeing its log`;
-  return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];
+  const advice = `enlarge its disk, or remove other files from it; ${MOVE_COPIES}`;
+  return [{ severity: "warning", text, advice, node: id }];
 }
 
 function connectionWarnings({ id, connections }: NodeStatus): Finding[] {

@@ -47,6 +47,7 @@ import { SpaceGate } from "../space/gate.js";
 import { GroupSpace, liveBytesOf } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
 import { MemoryRelease } from "../space/memory-release.js";
+import { throwWithCopyAdvice } from "../space/shared-blocks.js";
 import { SnapshotPlanner } from "../space/snapshot-planner.js";
 
 export interface NodeFilesOptions {
@@ -124,7 +125,7 @@ export class NodeFiles {
   async openIdentity(): Promise<Identity> {
     const { config, disk, runtime } = this.#options;
     if (config.enableDataPersistence) await this.reserve.load();
-    this.#identity = await Identity.open(config, runtime, this.reserve.disk);
+    this.#identity = await Identity.open(config, runtime, this.reserve.disk).catch(throwWithCopyAdvice);
     if (config.enableDataPersistence && isRealDisk(disk)) {
       hideNodeFromGit(this.#identity.directory, { warn: (message) => this.#warn(message) });
       const warning = overlookedDataWarning(config);
@@ -158,7 +159,7 @@ export class NodeFiles {
 
     // Wait for all groups even if one fails, so that those that did open can be closed.
     const results = await Promise.allSettled(groups.map((group) => this.#openGroup(group)));
-    for (const result of results) if (result.status === "rejected") throw result.reason as Error;
+    for (const result of results) if (result.status === "rejected") throwWithCopyAdvice(result.reason);
     if (nothingLostError !== null && !identity.isDamaged) throw nothingLostError;
   }
 

@@ -25,6 +25,7 @@ import type { DiskSpace } from "../protocol/status.js";
 import type { GroupSpace } from "./group-space.js";
 import type { KeptFiles } from "./kept-files.js";
 import { MIN_FREED_BYTES } from "./snapshot-rules.js";
+import { MOVE_COPIES } from "./shared-blocks.js";
 
 export const TICK_MS = 500;
 /**
@@ -508,7 +509,7 @@ export class SpaceKeeper {
     if (state === "full") {
       const remedy =
         'delete keys, enlarge the disk, or remove files of other programs; in a cluster, see "kvraft status"';
-      logger.error(figures, `the disk is full, and has no room for more data; ${remedy}`);
+      logger.error(figures, `the disk is full, and has no room for more data; ${remedy}; ${MOVE_COPIES}`);
     }
     if (before === "full") logger.info(figures, "the disk has room for more data again");
     onChange(false);

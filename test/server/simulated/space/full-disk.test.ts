@@ -3,6 +3,8 @@
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
+import { findingsOf } from "../../../../server/monitoring/findings.js";
+import { healthOf } from "../../../../server/monitoring/health.js";
 import { notReady } from "../../../../server/protocol/status.js";
 import { kvOf, listener, withNodes } from "../../../harness/sim/node-story.js";
 import { folderAt, shardedStory } from "../../../harness/sim/sharded-nodes.js";
@@ -211,5 +213,36 @@ test("a custom state machine takes the commands that its settings name as adding
       expect(await client.submit(VALUE)).toBe(1);
     },
     { nodes: 1, settings: { stateMachines: { list }, groupSettings } },
+  );
+});
+
+test("the start's error, the log and the status name copies that may share blocks with the node's files", () => {
+  const { errors, logger } = listener();
+  const namingCopies = expect.stringContaining("a copy of the data directory, move the copy to another disk");
+  return withNodes(
+    async (net) => {
+      net.machine(1).disk.faults.capacityBytes = 0;
+      await expect(net.start(1)).rejects.toMatchObject({ code: "DISK_FULL", message: namingCopies });
+
+      limit(net);
+      await net.start(1);
+      const client = net.connect();
+      await putUntilRefused(client.clerk);
+      await untilAll(net, "full");
+      expect(errors).toContainEqual(namingCopies);
+
+      const [sample] = await client.status();
+      for (const diskSpace of ["full", "freeing"]) {
+        const findings = findingsOf(healthOf([{ ...sample, status: { ...sample.status, diskSpace } }]));
+        expect(findings.map(({ advice }) => advice)).toContainEqual(namingCopies);
+      }
+
+      await net.node(1).close();
+      net.crash(1, true);
+      net.machine(1).disk.lose("/data/node-1/_reserve");
+      net.machine(1).disk.faults.capacityBytes = 0;
+      await expect(net.start(1, { groups: ["kv", "new"] })).rejects.toMatchObject({ message: namingCopies });
+    },
+    { nodes: 1, settings: { logger } },
   );
 });
