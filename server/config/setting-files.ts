@@ -4,7 +4,7 @@ import { statSync } from "node:fs";
 
 import * as retrying from "../../runtime/retrying-fs.js";
 import { ConfigError } from "./error.js";
-import { decodeText, expandHome } from "./typed-files.js";
+import { decodeText, expandHome, whyUnreadable } from "./typed-files.js";
 
 /** Returns the inline value of a setting, or the contents of the file that is given instead. */
 export function textOf<T>(
@@ -19,9 +19,8 @@ export function textOf<T>(
   try {
     return decode(retrying.readFileSync(expandHome(path)));
   } catch (cause) {
-    const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
     // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.
-    throw new ConfigError(field, `${field}: the file that it names cannot be read (${code})`);
+    throw new ConfigError(field, `${field}: the file that it names ${whyUnreadable(cause)}`);
   }
 }
 

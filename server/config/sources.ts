@@ -20,7 +20,7 @@ import type { Settings, SettingSource } from "../../runtime/index.js";
 import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
 import { ConfigError, withConfigErrors } from "./error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
-import { decodeText, expandHome } from "./typed-files.js";
+import { decodeText, expandHome, whyUnreadable } from "./typed-files.js";
 
 /** Settings as the user wrote them, before validation. */
 export type RawConfig = Readonly<Record<string, unknown>>;
@@ -63,7 +63,7 @@ export function readJsonFile(path: string, what: string, example: string): RawCo
   try {
     content = decodeText(retrying.readFileSync(path));
   } catch (cause) {
-    throw new ConfigError("config", `the ${what} ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`);
+    throw new ConfigError("config", `the ${what} ${path} ${whyUnreadable(cause)}`);
   }
   if (content.trim() === "") throw new ConfigError("config", `the ${what} ${path} is empty`);
 

@@ -18,6 +18,16 @@ export function decodeText(bytes: Uint8Array): string {
   return copy.toString(isWide ? "utf16le" : "utf8").replace(/^\ufeff+/, "");
 }
 
+/** Says why a file that a setting names was not read, as the end of a sentence about that file. */
+export function whyUnreadable(cause: unknown): string {
+  const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
+  if (code !== "EISDIR") return `cannot be read (${code})`;
+  return (
+    "is a directory (EISDIR); name a file. Docker mounts an empty directory in place of a file that is missing on the " +
+    "host: if this one is empty, put the file in its place on the host, and create the container again"
+  );
+}
+
 /**
  * Replaces a leading `~` by the home directory, which a shell does not do in quotes, files or `--flag=~/x`. A path that
  * exists literally under `folder` is kept, because an older release may have put a node's data into a folder named `~`.

@@ -179,6 +179,16 @@ describe("sources of settings", () => {
   });
 
   test("no file", () => expect(() => readConfigFile("/no/such/file")).toThrow(/cannot be read \(ENOENT\)/));
+
+  test.each([
+    ["the configuration file", (path) => readConfigFile(path)],
+    ["secretFile", (path) => resolveNode({ ...good, secretFile: path })],
+    ["previousSecretFile", (path) => resolveNode({ ...good, secret: "s".repeat(32), previousSecretFile: path })],
+    ["tls.caFile", (path) => resolveNode({ ...good, tls: { caFile: path, certFile: path, keyFile: path } })],
+  ])("%s is a directory, as Docker makes of a missing file", (name, read) => {
+    const { message } = configErrorOf(() => read(scratch()));
+    expect(message).toMatch(new RegExp(`^${name}.* is a directory .*Docker.*put the file in its place`));
+  });
 });
 
 test.each([
