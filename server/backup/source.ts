@@ -42,6 +42,11 @@ export interface Source extends SourceHints {
   close(): Promise<unknown>;
 }
 
+/** Whether these first bytes of a file are those of an etcd snapshot or database. */
+export function isEtcdFile(head: Uint8Array): boolean {
+  return BOLT_MAGIC.every((byte, i) => head[BOLT_MAGIC_AT + i] === byte);
+}
+
 export async function openSource(backup: BackupBytes): Promise<Source> {
   const rest = chunksOf(backup);
   let head: Uint8Array = new Uint8Array(0);
@@ -60,6 +65,6 @@ export async function openSource(backup: BackupBytes): Promise<Source> {
       await close();
     }
   }
-  const isEtcd = BOLT_MAGIC.every((byte, i) => head[BOLT_MAGIC_AT + i] === byte);
+  const isEtcd = isEtcdFile(head);
   return { ...(backup instanceof HintedBytes && backup.hints), isEtcd, chunks: chunks(), close };
 }

@@ -29,15 +29,28 @@ export interface StoreContext extends Omit<ClientContext, "client" | keyof Compl
 /** Whether a client belongs to a local directory, and not to a cluster. Only such a client has `ownerStatus`. */
 export const isOfDirectory = (client: StoreContext["client"]): client is DirectoryClient => "ownerStatus" in client;
 
-/** Like `withClient`, but also takes --data-dir. With `mayCreate`, a directory without a store gets one. */
+interface StoreUse extends ClientUse {
+  /** Whether a directory without a store gets one. */
+  readonly mayCreate?: boolean;
+  /** Runs before `use`, and before a directory is opened, so that bad input creates no store. */
+  readonly checkInput?: () => Promise<void>;
+}
+
+/** Like `withClient`, but also takes --data-dir. */
 export async function withStore(
   texts: Texts,
   outside: Outside,
   use: (context: StoreContext) => Promise<number>,
-  { mayCreate = false, ...ofCluster }: ClientUse & { readonly mayCreate?: boolean } = {},
+  { mayCreate = false, checkInput, ...ofCluster }: StoreUse = {},
 ): Promise<number> {
   const { dataDir } = readFlags(directoryFlags, texts);
-  if (dataDir === undefined) return withClient(texts, outside, use, ofCluster);
+  if (dataDir === undefined) {
+    const checkAndUse = async (context: StoreContext): Promise<number> => {
+      await checkInput?.();
+      return use(context);
+    };
+    return withClient(texts, outside, checkAndUse, ofCluster);
+  }
   const { timeout: _timeout, group: _group, ...connection } = clientFlags;
   const other = sourcesOf(connection).find(({ path }) => texts[path] !== undefined);
   if (other !== undefined) throw new InvalidArgumentError(`give either --data-dir or ${other.flag}, not both`);
@@ -45,6 +58,7 @@ export async function withStore(
   if (ofCalls.group !== DEFAULT_GROUP) {
     throw new InvalidArgumentError(`--data-dir opens only the group "${DEFAULT_GROUP}"; leave out --group`);
   }
+  await checkInput?.();
 
   // A command that calls a cluster must not pay for loading the code of a whole node, so it is imported only here.
   const { openDirectory } = await import("../../server/shared/directory-client.js");

@@ -1,5 +1,5 @@
 // `kvraft export` and `import`.
-import { readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, test } from "vitest";
@@ -106,6 +106,52 @@ test("a bad file writes nothing, an expired key is skipped, and a refusal names 
   expect((await clerk.list("")).entries).toMatchObject([{ key: "a" }]);
 });
 
+test.each([
+  ["bad JSON", "{}{", "not JSON"],
+  ["nothing", "", "the input is empty"],
+  ["a bad second line", '{"key":"a","value":""}\n{}', "line 2"],
+])("an import of %s creates no directory", async (_, text, why) => {
+  const file = join(scratch(), "keys.jsonl");
+  const dataDir = join(scratch(), "new");
+  writeFileSync(file, text);
+  for (const [source, expected] of [
+    [file, why],
+    ["-", why],
+    [`${file}.missing`, "ENOENT"],
+  ]) {
+    const result = await kvraft(["import", source, "--data-dir", dataDir], {}, { input: Buffer.from(text) });
+    expect(result).toMatchObject({ code: 2, err: expect.stringMatching(`${expected}.*No key was imported`) });
+    expect(existsSync(dataDir)).toBe(false);
+  }
+});
+
+test("a pipe of several batches is imported whole", async () => {
+  const { run } = await startStore();
+  const lines = Array.from({ length: 2001 }, (_, i) => JSON.stringify({ key: `${i}`, value: "" }));
+  expect((await run(["import"], lines.join("\n"))).out).toMatch(/^imported 2,?001 keys\n$/);
+});
+
+test.each([
+  ["a backup", []],
+  ["a snapshot of etcd", ["--format", "etcd"]],
+])("the import of %s is refused, and its advice brings the keys over", { tags: "slow" }, async (what, flags) => {
+  const [from, to] = await Promise.all([startStore(), startStore()]);
+  const file = join(scratch(), "kv.backup");
+  const dataDir = scratch();
+  await from.clerk.put("a", "1");
+  await from.run(["backup", file, ...flags]);
+  expect(await to.run(["import", file])).toMatchObject({
+    code: 2,
+    err: expect.stringMatching(
+      `is ${what}, not an export; .*"kvraft restore FILE --data-dir DIR".*"kvraft export --data-dir DIR"`,
+    ),
+  });
+
+  await kvraft(["restore", file, "--data-dir", dataDir]);
+  await to.run(["import"], (await kvraft(["export", "--data-dir", dataDir])).out);
+  expect(await to.clerk.get("a")).toBe("1");
+});
+
 /** Parses the input from chunks of one byte. */
 async function parse(input: string | Buffer): Promise<unknown[]> {
   async function* chunks() {
@@ -125,6 +171,11 @@ test.each([
   ["UTF-16BE", Buffer.from(WINDOWS, "utf16le").swap16()],
 ])("an export may have %s", async (_, input) => {
   expect(await parse(input)).toEqual([{ key: "é", value: "1", line: 2 }]);
+});
+
+test("CR line ends are named, but a CR within an object is white space", async () => {
+  await expect(parse(EXPORT.replaceAll("\n", "\r"))).rejects.toThrow(/line 1: its lines end with CR alone; .*tr '/);
+  expect(await parse('{"key":"a",\r"value":"1"}\r')).toMatchObject([{ key: "a" }]);
 });
 
 test("an edited export is accepted without its header and end mark, as its error says", async () => {

@@ -122,6 +122,11 @@ function objectOf(text: string): Fields {
   try {
     parsed = JSON.parse(text);
   } catch {
+    if (text.includes("\r")) {
+      throw new InvalidArgumentError(
+        String.raw`its lines end with CR alone; convert them to LF, as "tr '\r' '\n'" does`,
+      );
+    }
     // The parser's message would quote the line, which may hold a secret.
     throw new InvalidArgumentError("it is not JSON, or is cut off; write one whole object on each line");
   }

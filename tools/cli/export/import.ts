@@ -1,8 +1,6 @@
 // `kvraft import`, which writes the keys of an export (see format.ts) into a store, in batches. It is safe to repeat:
 // it creates the missing keys, and changes an existing key only with --overwrite.
 
-import { stat } from "node:fs/promises";
-
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
@@ -17,15 +15,15 @@ import {
   visible,
 } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
-import { counted, fileBytes } from "../backup/files.js";
+import { counted } from "../backup/files.js";
 import { addCommand, readFlags, type CommandSpec } from "../command.js";
 import { isSame } from "../keys/cells.js";
 import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import { withProgress } from "../survey/reading.js";
-import { batchesOf } from "./batches.js";
 import type { KeyRecord } from "./format.js";
-import { atLine, recordsOf, type NumberedRecord } from "./records.js";
+import { ImportInput } from "./input.js";
+import { atLine, type NumberedRecord } from "./records.js";
 
 const importFlags = { overwrite: setting(boolean, false, "", "replace the keys that differ from the input") };
 
@@ -53,21 +51,19 @@ export function importCommand(program: Command, outside: Outside): void {
   addCommand(program, outside, spec, async (texts, [file = "-"]) => {
     const { overwrite } = readFlags(importFlags, texts);
     nonEmpty(file, "[file]");
-    const name = file === "-" ? "standard input" : file;
-    const read = (): AsyncIterable<NumberedRecord> => recordsOf(fileBytes(file, outside), name);
+    const input = new ImportInput(file, outside);
     const summary: Summary = { imported: 0, unchanged: 0, expired: 0, skipped: 0, kept: 0, firstKeptLine: null };
     const runtime = outside.runtime ?? realRuntime();
+    const throwWithProgress = (error: unknown): never => {
+      if (error instanceof KvraftError) error.message += progressNote(summary, error);
+      throw error;
+    };
+    const checkInput = (): Promise<void> => input.check().catch(throwWithProgress);
     const use = async (context: StoreContext): Promise<number> => {
       await withProgress(outside, async (bar) => {
-        let total = 0;
-        // A file can be read twice, so a bad line in it is found before the first write.
-        if (file !== "-" && (await stat(file).catch(() => null))?.isFile() === true) {
-          for await (const { length } of batchesOf(read())) {
-            bar.update(null, `checked ${count((total += length))} keys`);
-          }
-        }
+        const { name, total } = input;
         let done = 0;
-        for await (const batch of batchesOf(read())) {
+        for await (const batch of input.batches()) {
           const nowMs = timeOfDay(runtime);
           const results = await Promise.allSettled(
             putInOrder(batch, (record) => put(context, record, overwrite, nowMs)),
@@ -80,14 +76,13 @@ export function importCommand(program: Command, outside: Outside): void {
             bar.update(done / total, `${count(done)} of ${count(total)} keys`);
           }
         }
-      }).catch((error: unknown) => {
-        if (error instanceof KvraftError) error.message += progressNote(summary, error);
-        throw error;
-      });
+      }).catch(throwWithProgress);
       outside.out(visible(`${texts["json"] ? JSON.stringify({ file, ...summary }) : describe(summary)}\n`));
       return summary.kept > 0 ? Exit.no : Exit.ok;
     };
-    return withStore(texts, outside, use, { mayCreate: true, operands: [file] });
+    return withStore(texts, outside, use, { mayCreate: true, checkInput, operands: [file] }).finally(() =>
+      input.close(),
+    );
   });
 }
 

@@ -3,6 +3,8 @@
 import { isUtf8 } from "node:buffer";
 
 import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import { MAGIC } from "../../../server/backup/format.js";
+import { isEtcdFile } from "../../../server/backup/source.js";
 import { RecordParser, type KeyRecord } from "./format.js";
 
 export interface NumberedRecord extends KeyRecord {
@@ -33,10 +35,21 @@ export async function* recordsOf(chunks: AsyncIterable<Uint8Array>, name: string
   for await (const lines of linesOf(asUtf8(chunks))) {
     for (const bytes of lines) {
       line++;
+      if (line === 1) refuseBackup(bytes, name);
       for (const record of located(() => parser.parse(decodeLine(bytes)))) yield { ...record, line };
     }
   }
   located(() => parser.finish());
+}
+
+function refuseBackup(head: Buffer, name: string): void {
+  const isBackup = head.subarray(0, MAGIC.length).equals(MAGIC);
+  if (!isBackup && !isEtcdFile(head)) return;
+  throw new InvalidArgumentError(
+    `${name} is ${isBackup ? "a backup" : "a snapshot of etcd"}, not an export; ` +
+      'make a new store of it with "kvraft restore FILE --data-dir DIR". To copy its keys into an existing store, ' +
+      'then import the output of "kvraft export --data-dir DIR"',
+  );
 }
 
 function decodeLine(line: Buffer): string {
