@@ -36,7 +36,7 @@ function deliver(cluster, { kept }) {
 
 describe.each([
   ["Raft", (config = {}) => serving(config, 2)],
-  ["Paxos", (config = {}) => PaxosCluster.led(2, { config })],
+  ["Paxos", (config) => PaxosCluster.led(2, { config })],
 ])("%s", (_, make) => {
   const proposing = (command, config) => {
     const cluster = make(config);

@@ -39,8 +39,9 @@ function settingsIn(file: string): RawConfig {
 
 function adviceFor(name: string, value: unknown): string {
   if (name === "logLevel") return "pass --log-level instead";
-  if (FIXED.includes(name) || PER_NODE.includes(name))
+  if (FIXED.includes(name) || PER_NODE.includes(name)) {
     return 'to choose it, start each node yourself with "kvraft serve"';
+  }
   const isNested = typeof value === "object" && value !== null && !Array.isArray(value);
   const paths = isNested ? Object.keys(value).map((field) => `${name}.${field}`) : [name];
   const variables = paths.flatMap((path) => variableFor(path) ?? []);
