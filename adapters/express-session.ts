@@ -1,18 +1,20 @@
 /**
- * A session store for express-session.
+ * A session store for express-session and `@fastify/session`.
  * @module
  */
 
 import { callbackify, isDeepStrictEqual } from "node:util";
 
-import { fromJson, MAX_TTL_MS, type Clerk, type Entry, type Transaction } from "../kvraft/internal.js";
+import { MAX_TTL_MS, type Clerk, type Transaction } from "../kvraft/internal.js";
 import { integer, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
-import { ADAPTER_OPTIONS, prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+import { FastifySaves } from "./fastify-saves.js";
+import { ADAPTER_OPTIONS, prefixedKeys, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 import { SharedReads } from "./shared-reads.js";
+import { cookieSettingsOf, needsRenewal, sessionOf, ttlOf, type StoredSession } from "./stored-session.js";
 
-export type { AdapterOptions };
+export type { AdapterOptions, StoredSession };
 
 /** The options of `sessionStore`. */
 export interface SessionStoreOptions extends AdapterOptions {
@@ -23,11 +25,6 @@ export interface SessionStoreOptions extends AdapterOptions {
    * session can end that much earlier. Default: 0, so each request renews its session.
    */
   readonly minRenewalMs?: number;
-}
-
-/** The part of a session that the store reads. */
-export interface StoredSession {
-  readonly cookie: { readonly expires?: Date | string | false | null | undefined };
 }
 
 /** Receives the result of a call, as express-session expects it. */
@@ -42,16 +39,10 @@ export interface OptionalMethods {
 }
 
 const DAY_MS = 86_400_000;
-/**
- * A key's expiry lags behind its cookie's by the latency of a call. The two count as equal if the lag is within both
- * this time and this fraction of the time left.
- */
-const MAX_LAG_MS = 1000;
-const MAX_LAG_FRACTION = 0.1;
 
 /**
  * Returns a store that keeps each session as long as its cookie, by default under "sessions/". `expressSession` is the
- * module itself, because a store must extend its class `Store`.
+ * module itself, express-session or `@fastify/session`, because a store must extend its class `Store`.
  *
  * @example
  * import session from "express-session";
@@ -60,7 +51,8 @@ const MAX_LAG_FRACTION = 0.1;
  * @throws InvalidArgumentError
  */
 export function sessionStore<Store extends object>(
-  expressSession: { readonly Store: abstract new () => Store },
+  // The types of @fastify/session declare its class `Store` as an instance.
+  expressSession: { readonly Store: (abstract new () => Store) | Store },
   clerk: Clerk | PromiseLike<Clerk>,
   options: SessionStoreOptions = {},
 ): Store & OptionalMethods {
@@ -147,7 +139,14 @@ export function sessionStore<Store extends object>(
     await openKeys.use((openClerk) => openClerk.transaction(putCookie, openKeys.limits));
   };
 
-  return Object.assign(new Base(), {
+  const saves = new FastifySaves(reads, ttlMs, minRenewalMs);
+  const compareAndSet = (id: string, generation: string, session: StoredSession, done?: Callback<void>): void =>
+    reply(saves.compareAndSet(keys, id, generation, session), done);
+
+  const store = new Base();
+  if (!hasCustomCompareAndSet(store)) Object.assign(store, { compareAndSet });
+
+  return Object.assign(store, {
     get: (id: string, done: Callback<StoredSession | null>) => reply(get(id), done),
     set: (id: string, session: StoredSession, done?: Callback<void>) => reply(set(id, session), done),
     touch: (id: string, session: StoredSession, done?: Callback<void>) =>
@@ -160,6 +159,17 @@ export function sessionStore<Store extends object>(
     all: (done: Callback<Record<string, StoredSession>>) => reply(keys.keepOpen(allSessions), done),
     clear: (done?: Callback<void>) => reply(keys.clear(), done),
   });
+}
+
+/**
+ * Returns whether a program's subclass has added a `compareAndSet`, which must stay. A class that also defines `get` is
+ * a complete store, such as Fastify's memory store. Its `compareAndSet` works on data that `sessionStore` never uses.
+ */
+function hasCustomCompareAndSet(store: object): boolean {
+  for (let owner: object | null = store; owner !== null; owner = Object.getPrototypeOf(owner) as object | null) {
+    if (Object.hasOwn(owner, "compareAndSet")) return !Object.hasOwn(owner, "get");
+  }
+  return false;
 }
 
 /**
@@ -187,48 +197,4 @@ async function allSessions(keys: PrefixedKeys, withTtl = true): Promise<Record<s
     throw error;
   }
   return Object.fromEntries(found);
-}
-
-/**
- * Parses a stored session, and updates its cookie's expiry from the key's TTL. `touch` renews only the TTL, so the
- * stored expiry may be stale. A later `session.save()` would turn a stale expiry into a TTL that is too short.
- */
-function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
-  const session = fromJson("sessionStore", key, value) as StoredSession;
-  if (!session?.cookie?.expires || remainingMs === undefined) return session;
-
-  const expires = new Date(wallClock.now() + remainingMs);
-  // The lag is positive if the key expires after the stored cookie.
-  const lagMs = expires.getTime() - new Date(session.cookie.expires).getTime();
-  // A TTL is capped at `MAX_TTL_MS`. A cookie that lasts longer keeps its own expiry.
-  const cookieOutlastsKey = ttlMs === MAX_TTL_MS && lagMs < 0;
-  const isCookieCurrent = Math.abs(lagMs) <= toleratedLagMs(remainingMs);
-  if (cookieOutlastsKey || isCookieCurrent) return session;
-  return { ...session, cookie: { ...session.cookie, expires: expires.toISOString() } };
-}
-
-function toleratedLagMs(leftMs: number): number {
-  return Math.min(MAX_LAG_MS, leftMs * MAX_LAG_FRACTION);
-}
-
-/** Returns whether a TTL of `leftMs` would extend a session by enough, or would shorten it. */
-function needsRenewal({ remainingMs = Infinity }: Entry, leftMs: number, minRenewalMs: number): boolean {
-  const gainMs = leftMs - remainingMs;
-  // A small loss is only the lag of a call, and does not count as shortening.
-  const shortens = -gainMs > toleratedLagMs(leftMs);
-  return shortens || gainMs >= Math.min(minRenewalMs, leftMs / 2);
-}
-
-/**
- * Returns the parts of a cookie to compare. Each request changes the expiry, so it only counts whether there is one.
- */
-function cookieSettingsOf({ cookie }: Partial<StoredSession>): object {
-  // A live cookie is an instance of a class, and a stored one is its JSON.
-  const asStored = JSON.parse(JSON.stringify(cookie ?? {})) as object;
-  return { ...asStored, expires: Boolean(cookie?.expires) };
-}
-
-function ttlOf({ cookie }: Partial<StoredSession>, defaultTtlMs: number): number {
-  if (!cookie?.expires) return defaultTtlMs;
-  return Math.min(new Date(cookie.expires).getTime() - wallClock.now(), MAX_TTL_MS);
 }

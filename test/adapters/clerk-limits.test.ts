@@ -20,7 +20,7 @@ const SESSION = { cookie: {}, user: "ada" };
 
 function sessionsOf(clerk, options = {}) {
   const store = sessionStore({ Store: EventEmitter }, clerk, { prefix: "s/", ...options });
-  const names = ["get", "set", "touch", "all", "length", "clear"];
+  const names = ["get", "set", "touch", "compareAndSet", "all", "length", "clear"];
   return Object.fromEntries(names.map((name) => [name, promisify(store[name])]));
 }
 
@@ -79,6 +79,7 @@ const CALLS_OF_SEVERAL_STEPS = {
   },
   "a touch that changes the cookie": (kv) => sessionsOf(kv).touch("id", { cookie: { path: "/new" } }),
   "a touch that reads first": (kv) => sessionsOf(kv, { minRenewalMs: 1, ttlMs: 5000 }).touch("id", SESSION),
+  compareAndSet: (kv) => sessionsOf(kv).compareAndSet("id", "id", { ...SESSION, user: "bob" }),
   "all of sessions": (kv) => sessionsOf(kv).all(),
   "length of sessions": (kv) => sessionsOf(kv).length(),
   "clear of sessions": (kv) => sessionsOf(kv).clear(),

@@ -1,0 +1,122 @@
+// The `compareAndSet` of the session store, with which @fastify/session 11.2 saves a session that it has loaded.
+//
+// A session's *generation* is an id that changes at `regenerate`, while its key stays. A save must fail unless the
+// stored session has the expected generation, so that a slow request cannot undo a logout. Within one generation, the
+// last save wins.
+//
+// Fastify saves at every request, and transactions on one key would take turns. So a save is a compare-and-swap on the
+// stored text. An unchanged session is renewed by writing the same text with a new TTL, which fails no other save.
+
+import { isDeepStrictEqual } from "node:util";
+
+import type { Entry, TxnOp, Value } from "../kvraft/internal.js";
+import { InvalidArgumentError } from "../runtime/index.js";
+import type { PrefixedKeys } from "./prefixed-keys.js";
+import type { SharedReads } from "./shared-reads.js";
+import { cookieSettingsOf, needsRenewal, sessionOf, ttlOf, type StoredSession } from "./stored-session.js";
+
+interface FastifySession extends StoredSession {
+  readonly __fastifySessionMetadata?: { readonly generation?: string };
+}
+
+/** One call of `compareAndSet`. */
+interface Save {
+  /** The position in the order of the calls. Their shared reads may finish in another order. */
+  readonly sequence: number;
+  readonly id: string;
+  readonly expectedGeneration: string;
+  /** The session's JSON at the time of the call. */
+  readonly text: string;
+}
+
+export class FastifySaves {
+  readonly #reads: SharedReads;
+  readonly #defaultTtlMs: number;
+  readonly #minRenewalMs: number;
+  /** The newest save in flight that changes a session, by id. */
+  readonly #newestChanges = new Map<string, Save>();
+  #calls = 0;
+
+  constructor(reads: SharedReads, defaultTtlMs: number, minRenewalMs: number) {
+    this.#reads = reads;
+    this.#defaultTtlMs = defaultTtlMs;
+    this.#minRenewalMs = minRenewalMs;
+  }
+
+  /** Rejects with the code "ENOENT", as the plugin requires, if the session is gone or has another generation. */
+  async compareAndSet(
+    keys: PrefixedKeys,
+    id: string,
+    expectedGeneration: string,
+    session: StoredSession,
+  ): Promise<void> {
+    const save = { sequence: ++this.#calls, id, expectedGeneration, text: JSON.stringify(session) };
+    try {
+      await keys.keepOpen((openKeys) => this.#run(openKeys, save));
+    } finally {
+      if (this.#newestChanges.get(id) === save) this.#newestChanges.delete(id);
+    }
+  }
+
+  async #run(keys: PrefixedKeys, save: Save): Promise<void> {
+    const session = JSON.parse(save.text) as FastifySession;
+    const regenerates = generationOf(session, save.id) !== save.expectedGeneration;
+    const leftMs = ttlOf(session, this.#defaultTtlMs);
+    let entry = await this.#read(keys, save);
+
+    // Below cluster version 3 a read does not show the TTL, so the stored cookie must hold the new expiry.
+    const isRenewal = entry.remainingMs !== undefined && isUnchanged(entry, session);
+    if (isRenewal && this.#minRenewalMs > 0 && !needsRenewal(entry, leftMs, this.#minRenewalMs)) return;
+    const isNewest = save.sequence > (this.#newestChanges.get(save.id)?.sequence ?? 0);
+    if (!isRenewal && isNewest) this.#newestChanges.set(save.id, save);
+
+    for (;;) {
+      const isWritten = await this.#swap(keys, save.id, entry, isRenewal ? entry.value : save.text, leftMs);
+      if (isWritten) return;
+      const current = await this.#read(keys, save);
+      if (current.modified === entry.modified) {
+        throw new InvalidArgumentError(
+          "sessionStore: the Clerk's entry and compare disagree about a session; if you wrap one of them, wrap both alike",
+        );
+      }
+      entry = current;
+
+      // Another save of this generation has been written during this call. So this save may count as made just before
+      // that one, and overwritten by it. Only the newest change retries, which keeps the order of one program's saves.
+      // A regeneration always retries, because it would have made the other save fail.
+      if (!regenerates && this.#newestChanges.get(save.id) !== save) return;
+    }
+  }
+
+  async #read(keys: PrefixedKeys, { id, expectedGeneration }: Save): Promise<Entry> {
+    const entry = await this.#reads.entry(keys, id);
+    if (entry !== null && generationOf(sessionOf(entry), id) === expectedGeneration) return entry;
+    const message = "the session has expired, or was destroyed or regenerated; begin a new session";
+    throw Object.assign(new Error(message), { code: "ENOENT" });
+  }
+
+  /** Writes `value` if the key still holds the value of `entry`, and returns whether it did. */
+  async #swap(keys: PrefixedKeys, id: string, entry: Entry, value: Value, ttlMs: number): Promise<boolean> {
+    const key = keys.keyOf(id);
+    const write: TxnOp = ttlMs <= 0 ? ["delete", key] : ["put", key, value, { ttlMs }];
+    this.#reads.beforeUpdate(id);
+    const { ok } = await keys.use((clerk) =>
+      clerk.compare([[key, "value", "=", entry.value]], [write], [], keys.limits),
+    );
+    return ok;
+  }
+}
+
+/** A session that an older version of the plugin has stored has its id as its generation. */
+function generationOf(session: FastifySession, id: string): string {
+  return session?.__fastifySessionMetadata?.generation ?? id;
+}
+
+/** Returns whether `session` differs from the stored one in nothing but its expiry. */
+function isUnchanged(entry: Entry, session: StoredSession): boolean {
+  const stored = sessionOf(entry);
+  return isDeepStrictEqual(
+    { ...stored, cookie: cookieSettingsOf(stored) },
+    { ...session, cookie: cookieSettingsOf(session) },
+  );
+}
