@@ -1,18 +1,13 @@
 // Runs the guide's examples of sessions, rate limits and caches as they are printed, in one program.
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-const guide = readFileSync("node_modules/kvraft/docs/use/adapters.md", "utf8");
+import { blockUnder } from "./printed.mjs";
 
 /** The default of one second would count waits for a core. */
 const PATIENTLY = { timeout: 60_000 };
-
-function blockUnder(heading) {
-  const section = guide.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`));
-  return /^```js\n([^]*?)^```$/m.exec(section)[1];
-}
 
 test("the guide's web application works", async () => {
   const program = [
@@ -36,6 +31,10 @@ test("the guide's web application works", async () => {
   expect(statuses).toEqual([200, 200, 200, 200, 200, 429]);
   await expect.poll(async () => (await kv.list("sessions/")).entries, PATIENTLY).toHaveLength(5);
   expect([await cache.get("rates"), await storage.getItem("users:1")]).toEqual([{ eur: 1.08 }, { name: "Ada" }]);
+
+  await cache.set("page", "from a library that passes no TTL");
+  const { entries } = await kv.list("cache/", { withTtl: true });
+  expect(entries.map(({ ttlMs }) => ttlMs)).toEqual([3_600_000, 60_000]);
   server.close();
   await kv.close();
 });
