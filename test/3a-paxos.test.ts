@@ -1,4 +1,6 @@
 // @module-tag slow
+//
+// The tests' bodies are in tools/labs/suites/3a.ts, because `kvraft lab` also runs them on a student's code.
 
 import { PAXOS } from "../tools/labs/subjects.js";
 import { suite3A } from "../tools/labs/suites/3a.js";

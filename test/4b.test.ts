@@ -1,3 +1,5 @@
+// The tests' bodies are in tools/labs/suites/4b.ts, because `kvraft lab` also runs them on a student's code.
+
 import { expect, test } from "vitest";
 
 import { shardOfKey2023 } from "../tools/labs/shards/contract-2023.js";

@@ -1,3 +1,5 @@
+// The tests' bodies are in tools/labs/suites/5a.ts, because `kvraft lab` also runs them on a student's code.
+
 import { expect, test } from "vitest";
 
 import { firstConfig, joinGroups, leaveGroups, shardOf } from "../shards/index.js";

@@ -1,3 +1,5 @@
+// The tests' bodies are in tools/labs/suites/kv.ts, because `kvraft lab` also runs them on a student's code.
+
 import { RAFT } from "../tools/labs/subjects.js";
 import { suiteKv } from "../tools/labs/suites/kv.js";
 import { runLongSuite } from "./harness/runner/runner.js";

@@ -1,4 +1,6 @@
 // @module-tag quick
+//
+// The tests' bodies are in tools/labs/suites/kvsrv.ts, because `kvraft lab` also runs them on a student's code.
 
 import { RAFT } from "../tools/labs/subjects.js";
 import { suiteKvsrv } from "../tools/labs/suites/kvsrv.js";

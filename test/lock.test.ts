@@ -1,4 +1,6 @@
 // @module-tag quick
+//
+// The tests' bodies are in tools/labs/suites/lock.ts, because `kvraft lab` also runs them on a student's code.
 
 import { RAFT } from "../tools/labs/subjects.js";
 import { suiteLock } from "../tools/labs/suites/lock.js";

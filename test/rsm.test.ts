@@ -1,4 +1,6 @@
 // @module-tag quick
+//
+// The tests' bodies are in tools/labs/suites/rsm.ts, because `kvraft lab` also runs them on a student's code.
 
 import { suiteRsm } from "../tools/labs/suites/rsm.js";
 import { runSuite } from "./harness/runner/runner.js";

@@ -23,11 +23,17 @@ function outputOf(nodeFlags: readonly string[], ...args: string[]): string {
   return stripVTControlCharacters(stdout + stderr);
 }
 
-test("in a terminal, labs end on Raft's lines and the totals, and list no test again", () => {
+test("in a terminal, labs begin with Raft's lines, end on the totals, and list no test again", () => {
   const output = outputOf(AS_TERMINAL, "-t", "2A/2B");
   const headings = [...output.matchAll(/^(Raft|Paxos) +seconds/gm)].map(([, engine]) => engine);
-  expect(headings).toEqual(["Paxos", "Paxos", "Raft", "Raft"]);
-  expect(output).toMatch(/\(2B\) \.\.\.\n {2}\.\.\. Passed --.*\n\n Test Files {2}2 passed \(2\)/);
+  expect(headings).toEqual(["Raft", "Raft", "Paxos", "Paxos"]);
+  const [before, ...sections] = output.split(/^(?=(?:Raft|Paxos) +seconds)/m);
+  expect(before).not.toContain("Test: ");
+  for (const section of sections) {
+    for (const title of section.match(/^Test: .*/gm))
+      expect(title.includes("Paxos"), title).toBe(section.startsWith("Paxos"));
+  }
+  expect(output).toMatch(/\(2B, Paxos\) \.\.\.\n {2}\.\.\. Passed --.*\n\n Test Files {2}2 passed \(2\)/);
   expect(output).not.toMatch(/✓.*\(2[AB]/);
   for (const { title } of suite2A.tests) expect(output.split(`Test: ${title} ...`)).toHaveLength(2);
 });

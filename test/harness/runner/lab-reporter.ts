@@ -55,8 +55,8 @@ class LabReporter extends DefaultReporter {
       .toSorted((a, b) => a.moduleId.localeCompare(b.moduleId))
       .flatMap((module) => [...module.children.allTests()])
       .flatMap((test) => passedLabOf(test) ?? []);
-    // The course is about Raft, so its lines come last and stay on the screen.
-    const ordered = [...passed.filter(({ isRaft }) => !isRaft), ...passed.filter(({ isRaft }) => isRaft)];
+    // The course is about Raft, so its lines come first, as they do in a pipe.
+    const ordered = [...passed.filter(({ isRaft }) => isRaft), ...passed.filter(({ isRaft }) => !isRaft)];
     for (const line of ordered.flatMap(({ lines }) => lines)) this.log(line);
     super.onTestRunEnd(modules, errors, reason);
   }

@@ -43,13 +43,11 @@ export function runSuite(
         const lines = await runSeeds(labTest, adaptedFor(labTest, engine), file, (recap) => {
           task.meta.labRecap = { isRaft: engine.isRaft, lines: recap };
         });
-        // One seed of a rule test prints no figures.
-        const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
-        const heading = hasFigures && !hasHeading ? ["", columnHeading(engine.name)] : [];
+        const heading = hasHeading ? [] : ["", columnHeading(engine.name)];
         heldLines.push(...heading, ...lines);
         if (showsProgress) printHeldLines();
         if (inject("reportsLabLines")) task.meta.lab = { isRaft: engine.isRaft, lines: heldLines.splice(0) };
-        hasHeading ||= hasFigures;
+        hasHeading = true;
       });
     }
   }
