@@ -9,8 +9,8 @@
 //
 //   applyQuickly -> #applyToKey -> #writeKey -> #append, and then #endRevision
 //
-// The result goes back to the client's session, which caches it for retries. On the leader, service/server/rsm.ts also
-// hands the result to the waiting RPC handler, whose reply resolves the Clerk's promise.
+// The result goes back to the client's session, which caches it for retries. On the leader, service/server/waiters.ts
+// also hands the result to the waiting RPC handler, whose reply resolves the Clerk's promise.
 //
 // Every replica must get the same result. So a result depends only on the keyspace and the `WriteContext`, and never on
 // the history, in which replicas may differ.

@@ -8,9 +8,10 @@
 // Example: session 7 sends two appends as numbers 4 and 5, and the leader commits them and dies. The retry brings 4 and
 // 5 to the next leader, which applies neither again, and returns their cached results.
 //
-// `attempt` makes one try, and retry-loop.ts repeats it. Normally the batcher awaits each reply before it sends the
-// next request. If round trips are long, it *pipelines* instead: it sends later requests without waiting (pipeline.ts).
-// The current request is then called the *head*. The batcher still handles the replies one after another.
+// `attempt` makes one try, and the base class (batcher.ts) repeats it. Normally the batcher awaits each reply before it
+// sends the next request. If round trips are long, it *pipelines* instead: it sends later requests without waiting
+// (pipeline.ts). The current request is then called the *head*. The batcher still handles the replies one after
+// another.
 
 import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";

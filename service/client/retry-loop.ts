@@ -1,6 +1,6 @@
 // Retries a batcher's request (batcher.ts) at one server after another, until a leader replies or all of the request's
 // calls are cancelled. route.ts chooses the servers. After each *round*, in which every server has been tried, the loop
-// backs off exponentially.
+// backs off exponentially. Each attempt leaves through rpc-sender.ts.
 
 import pRetry from "p-retry";
 

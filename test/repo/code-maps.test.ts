@@ -12,7 +12,7 @@ const NAMES = "docs/learn/names.md";
 const readLinked = (page: string, link: string): string => readText(posix.join(posix.dirname(page), link));
 
 function declarationOf(name: string): RegExp {
-  const topLevel = `^(export )?(function|class|interface|const|type) ${name}\\b`;
+  const topLevel = `^(export )?(abstract )?(function|class|interface|const|type) ${name}\\b`;
   const member = `^  (protected |get |async |readonly )?${name}(\\??: | = |\\(.*\\): )`;
   return new RegExp(`${topLevel}|${member}`, "m");
 }
@@ -20,7 +20,7 @@ function declarationOf(name: string): RegExp {
 test.each(["raft/README.md", "kvraft/README.md", "labrpc/README.md", TOUR])(
   "every file that %s links to exists",
   (page) => {
-    for (const [, link] of readText(page).matchAll(/\]\(([^)]+)\)/g)) expect(readLinked(page, link), link).not.toBe("");
+    for (const [, link] of readText(page).matchAll(/\]\(([^)#]+)/g)) expect(readLinked(page, link), link).not.toBe("");
   },
 );
 
@@ -51,6 +51,27 @@ test.each([
 
 describe("the tour", () => {
   const text = readText(TOUR);
+
+  const way = [...text.matchAll(/^\d+\. .*?\]\(\.\.\/\.\.\/([^)]+)\)/gm)].map(([, file]) => file);
+
+  test("leads from the Clerk to the store through files whose opening comments each name the next", () => {
+    expect(way).toEqual(expect.arrayContaining(["kvraft/client/clerk.ts", "kvraft/store/writer.ts"]));
+    for (const [i, next] of way.slice(1).entries()) {
+      const [opening] = /^(\/\/.*\n)*/.exec(readText(way[i]));
+      expect(opening.match(/[\w-]+\.ts\b/g), way[i]).toContain(posix.basename(next));
+    }
+  });
+
+  test("passes the parts of the README's diagram, each of which lies in the folder of its row", () => {
+    const [, diagram, intro] = /```text\n([^`]+)```([^#]+)/.exec(readText("README.md"));
+    const parts = [...intro.matchAll(/\[([^\]]+)\]\(((?!examples|docs)(\w+\/)[^)]+)\)/g)];
+    expect(parts.map(([, name]) => name)).toEqual(expect.arrayContaining(["retry loop", "driver", "dedup"]));
+    for (const [, name, file, folder] of parts) {
+      const row = diagram.split("\n").find((line) => line.startsWith(folder));
+      expect(row, file).toContain(name);
+      if (file.endsWith(".ts")) expect(way).toContain(file);
+    }
+  });
 
   test("quotes what its command prints, in order", { tags: "slow" }, () => {
     const [command] = /^npm run .+$/m.exec(text);
