@@ -1,6 +1,6 @@
 // @module-tag slow
 // Checks the published API. After a deliberate change to the exports, update exports.txt with
-// `npx vitest run test/repo/api.test.ts --update`, then run `node scripts/api-reference.mjs`.
+// `npx vitest run test/repo/api.test.ts --update`, then run `npm run docs`.
 
 import { resolve } from "node:path";
 

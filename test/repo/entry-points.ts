@@ -1,5 +1,5 @@
 // Checks the published API. After a deliberate change to the exports, update exports.txt with
-// `npx vitest run test/repo/api.test.ts --update`, then run `node scripts/api-reference.mjs`.
+// `npx vitest run test/repo/api.test.ts --update`, then run `npm run docs`.
 
 import ts from "@typescript/typescript6";
 

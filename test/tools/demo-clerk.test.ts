@@ -1,6 +1,6 @@
 // @module-tag slow
 
-// One test compares the README's lines with a real run. `npx vitest run demo-clerk -t README --update` regenerates
+// One test compares the README's lines with a real run. `npm run docs` regenerates
 // them.
 
 import { readFileSync } from "node:fs";
@@ -21,7 +21,6 @@ const run = (args: string, outside?: FakeOutside) =>
   );
 const sum = (numbers: number[]) => numbers.reduce((a, b) => a + b, 0);
 
-// To regenerate the README's lines: npx vitest run demo-clerk -t README --update
 test("the README shows the first lines of a real run", async () => {
   const readme = readFileSync("README.md", "utf8").replaceAll("\r\n", "\n");
   const [block, args, shown] = /`npm start -- (--seed \d+ --fast)`.*\n\n```text\n([^]*?)```/.exec(readme);

@@ -13,7 +13,7 @@ import { scratch } from "../../harness/process/nodes.js";
 
 const reference = (name: string): string => readText(`docs/reference/${name}.md`);
 
-/** Compares a generated table with its page. Running vitest with `-u` rewrites the table. */
+/** Compares a generated table with its page. `npm run docs` rewrites the table. */
 async function expectTable(name: string, title: string, rows: string[][]): Promise<void> {
   await expect(withTable(reference(name), title, rows)).toMatchFileSnapshot(`${ROOT}docs/reference/${name}.md`);
 }
