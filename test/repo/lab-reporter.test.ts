@@ -30,8 +30,9 @@ test("in a terminal, labs begin with Raft's lines, end on the totals, and list n
   const [before, ...sections] = output.split(/^(?=(?:Raft|Paxos) +seconds)/m);
   expect(before).not.toContain("Test: ");
   for (const section of sections) {
-    for (const title of section.match(/^Test: .*/gm))
+    for (const title of section.match(/^Test: .*/gm)) {
       expect(title.includes("Paxos"), title).toBe(section.startsWith("Paxos"));
+    }
   }
   expect(output).toMatch(/\(2B, Paxos\) \.\.\.\n {2}\.\.\. Passed --.*\n\n Test Files {2}2 passed \(2\)/);
   expect(output).not.toMatch(/✓.*\(2[AB]/);
