@@ -91,7 +91,6 @@ export class OutageWait {
     const count = JSON.stringify({ polls: this.#polls, timeMs: Math.round(this.#clock.now()) });
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
     await runtime.clock.sleep(POLL_PAUSE_MS, signal);
-    this.#clock.check();
     this.#poll.reset();
     const lastDoneMs = nextMs - periodMs;
     await this.#poll.update(lastDoneMs, signal);

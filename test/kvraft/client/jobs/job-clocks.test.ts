@@ -1,10 +1,12 @@
 // @module-tag slow
 
+import { uptime } from "node:os";
+
 import { describe, expect, test } from "vitest";
 
 import { nextPeriod } from "../../../../kvraft/client/jobs/schedule.js";
 import type { Clerk, EveryOptions, Job, JobRun } from "../../../../kvraft/index.js";
-import { Internal, type Runtime } from "../../../../runtime/index.js";
+import { Internal, realRuntime, type Runtime } from "../../../../runtime/index.js";
 import { simulate } from "../../../../sim/index.js";
 import { SEED } from "../../../harness/runner/depth.js";
 import { oneServer, type OneServer } from "../../../harness/sim/distant-clerks.js";
@@ -154,6 +156,34 @@ describe("if the clock is set after the boot", () => {
       expect(outcomes[0]).toEqual(outcomes[1]);
     },
   );
+
+  test.each([3000, 12_000])(
+    "a correction %d ms into the wait after an outage is followed as by a restart",
+    async (afterMs) => {
+      const outcomes: number[][] = [];
+      for (const restarts of [false, true]) {
+        await booted(async (s) => {
+          await (await s.join(0, {}, HOUR)).job.close();
+          s.skippedMs = 400.5 * HOUR;
+          const first = await s.join(-200 * HOUR, { skipMissed: true }, HOUR);
+          await s.runtime.clock.sleep(afterMs);
+          first.wrongMs = 0;
+          if (restarts) await first.job.close();
+          if (restarts) await s.join(0, { skipMissed: true }, HOUR);
+          await s.runtime.clock.sleep(120_000);
+          outcomes.push(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR));
+        });
+      }
+      expect(outcomes).toEqual([[400], [400]]);
+    },
+  );
+
+  test("the real runtime knows the time since the boot", () => {
+    const beforeMs = uptime() * 1000;
+    const uptimeMs = realRuntime()[Internal.uptimeMs]();
+    expect(uptimeMs).toBeGreaterThanOrEqual(beforeMs);
+    expect(uptimeMs).toBeLessThanOrEqual(uptime() * 1000);
+  });
 
   test.each([BEHIND_MS, 30 * DAY, START])("a job created %d ms behind makes up no earlier period", (behindMs) =>
     booted(async (s) => {
