@@ -26,7 +26,7 @@ export abstract class Attempt extends Linked {
   /** The index of the server's endpoint. */
   abstract readonly target: number;
   abstract readonly isLongPoll: boolean;
-  /** Whether so much is in flight that a thin link may need longer for it than the attempt's timeout. */
+  /** @internal Whether so much is in flight that a thin link may need longer for it than the attempt's timeout. */
   abstract readonly mayBeSlow: boolean;
   /** Abandons the attempt, so that the call is resent to the presumed leader. Does nothing if the attempt has ended. */
   abstract redirect(): void;
@@ -108,7 +108,7 @@ export class Failover {
     if (reply[0] === Status.ok && end === this.#route.target) this.#onLeader(end, nowMs);
   }
 
-  /** Returns when a server last replied to anything, or -Infinity if it never has. */
+  /** @internal Returns when a server last replied to anything, or -Infinity if it never has. */
   lastHeardFrom(end: number): number {
     return this.#repliedAt[end] as number;
   }
