@@ -39,6 +39,7 @@ const LISTEN_OPTIONS = [
   "onPeer",
   "onPeerGone",
   "onStranger",
+  "onOtherInstance",
   "onLogin",
   "connectionBudget",
   "instanceId",

@@ -1,5 +1,12 @@
 export { connectTo, type ConnectOptions, type EndState, type NodeEnd, type TcpEnd } from "./end.js";
-export { DisconnectedError, ListenError, RefusedError, UnsafeBindError, type RefusalReason } from "./errors.js";
+export {
+  DisconnectedError,
+  isWrongServer,
+  ListenError,
+  RefusedError,
+  UnsafeBindError,
+  type RefusalReason,
+} from "./errors.js";
 export { ADDRESS_MARK } from "./forwarder.js";
 export { clientNamesOf, clientOf, DEFAULT_USER, verifiersOf, type User, type Users } from "./auth/auth-policy.js";
 export { certificatesIn, chainOf, leadsTo, oneLine, type Chain } from "./auth/authorities.js";
@@ -32,7 +39,7 @@ export { Keyring, type Keys, type TransportTls } from "./auth/keyring.js";
 export { deriveKey, Passwords, UserPasswords } from "./auth/passwords.js";
 export { isLookingUp } from "./dns/resolver.js";
 export type { SigningKeys } from "./auth/signing-keys.js";
-export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
+export { listen, type ConnectionInfo, type ListenOptions, type PeerClaim, type TransportServer } from "./server.js";
 export { checkName } from "./settings.js";
 export { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 export { addressText, clip, quote } from "./text.js";

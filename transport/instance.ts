@@ -20,7 +20,7 @@ export function instanceRefusal(called: InstanceId, caller: InstanceId): Refused
   const describe = (id: InstanceId): string => (id === null ? "the original cluster" : `the restored cluster ${id}`);
   return new RefusedError(
     "cluster",
-    `the called node belongs to ${describe(called)}, the caller to ${describe(caller)}; stop the nodes from before the restore`,
+    `the called node belongs to ${describe(called)}, the caller to ${describe(caller)}; stop the nodes from before the restore, and keep their data`,
   );
 }
 

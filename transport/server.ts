@@ -30,6 +30,13 @@ import { checkBind, checkName, resolveEndpoint, type Endpoint, type EndpointOpti
 import { FairQueue } from "./limits/fair-queue.js";
 import { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 
+/** @internal What a calling node says about itself in its first message. */
+export interface PeerClaim {
+  readonly advertised: string;
+  readonly instanceId: string | null;
+  readonly clusterIdentity: string | null;
+}
+
 export interface ListenOptions extends EndpointOptions {
   /** The address to bind to. Default 127.0.0.1. An address that other machines can reach needs `tls` or `secret`. */
   host?: string;
@@ -48,6 +55,11 @@ export interface ListenOptions extends EndpointOptions {
   onPeer?: (nodeId: string, advertised: string) => void;
   /** @internal Like `onPeer`, for a node that has authenticated, but is refused because it is of another cluster. */
   onStranger?: (nodeId: string, advertised: string) => void;
+  /**
+   * @internal Called for a node of another instance, which is refused before it can prove a secret. With TLS, its
+   * certificate has been checked.
+   */
+  onOtherInstance?: (claim: PeerClaim) => void;
   /** @internal Called when the last connection from a peer has closed. */
   onPeerGone?: (nodeId: string) => void;
   /**
@@ -411,6 +423,10 @@ class TcpServer implements TransportServer, SessionHost {
 
   onStranger({ role, name, advertised = "" }: Hello): void {
     if (role === "peer" && advertised !== "") this.#options.onStranger?.(name, advertised);
+  }
+
+  onOtherInstance({ advertised = "", instanceId = null, clusterIdentity = null }: Hello): void {
+    this.#options.onOtherInstance?.({ advertised, instanceId, clusterIdentity });
   }
 
   onCompleted(): void {

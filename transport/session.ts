@@ -40,6 +40,7 @@ import {
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "./instance.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits/limits.js";
+import { namesNode } from "./auth/certificates.js";
 import { holderOf } from "./limits/memory.js";
 import { Requests, type RequestHost } from "./requests.js";
 import { addressText, clip, MAX_QUOTED_LENGTH } from "./text.js";
@@ -57,6 +58,8 @@ export interface SessionHost extends RequestHost {
   admit(session: Session): RefusedError | null;
   /** Called when an authenticated caller is refused because it belongs to another cluster. */
   onStranger(hello: Hello): void;
+  /** Called when a node of another instance calls. It has not authenticated, except by its certificate. */
+  onOtherInstance(hello: Hello): void;
   onClose(session: Session, error: Error): void;
 }
 
@@ -253,6 +256,9 @@ export class Session implements ChannelOwner, CountedConnection {
     const otherClusterRefusal = hello.role === "client" ? this.#identityRefusal(hello) : null;
     if (otherClusterRefusal !== null) throw otherClusterRefusal;
 
+    // A restore may give an address another node id or engine, so this comes before those checks.
+    if (this.#isNodeOfOtherInstance(hello)) this.#host.onOtherInstance(hello);
+
     if (hello.expectNodeId !== "" && hello.expectNodeId !== nodeId) {
       const message = `this is node "${nodeId}", not "${hello.expectNodeId}"; one of the addresses is wrong`;
       throw new RefusedError("node", message);
@@ -294,6 +300,12 @@ export class Session implements ChannelOwner, CountedConnection {
     });
     this.#transcript = transcript(body, challenge);
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
+  }
+
+  #isNodeOfOtherInstance(hello: Hello): boolean {
+    if (hello.role !== "peer" || this.#instanceRefusal(hello) === null) return false;
+    const [certificate] = this.chain;
+    return certificate === undefined || namesNode(certificate, hello.name, this.#host.endpoint.keyring.tls?.nodeName);
   }
 
   /** Checks a calling node's instance id, which changes with each restore from a backup (instance.ts). */

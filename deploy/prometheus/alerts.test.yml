@@ -385,6 +385,19 @@ tests:
           - exp_labels: { severity: critical, job: kvraft, instance: a }
             exp_annotations:
               summary: "The files of a were deleted, moved or replaced. Move them back, or take a backup before you stop it."
+  - name: KvraftSplitByRestore
+    interval: 1m
+    input_series:
+      - series: 'kvraft_split_by_restore{job="kvraft",instance="a"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftSplitByRestore, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftSplitByRestore
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "a sees nodes from before a restore beside restored ones. Both sides may have writes, so delete nothing, and run kvraft status."
   - name: KvraftDiskFull
     interval: 1m
     input_series:

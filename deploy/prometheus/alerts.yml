@@ -89,6 +89,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The files of {{ $labels.instance }} were deleted, moved or replaced. Move them back, or take a backup before you stop it."
+      - alert: KvraftSplitByRestore
+        expr: kvraft_split_by_restore == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} sees nodes from before a restore beside restored ones. Both sides may have writes, so delete nothing, and run kvraft status."
       - alert: KvraftDiskFull
         expr: kvraft_disk_full == 1
         for: 1m

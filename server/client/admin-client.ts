@@ -6,7 +6,7 @@ import { KvraftError, type Clock } from "../../runtime/index.js";
 import { nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { AdminReply } from "../protocol/admin.js";
-import type { Sample } from "../protocol/status.js";
+import type { NodeStatus, Sample } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { callAdmin, CONNECT_MS } from "./admin-call.js";
 import { deadlineOf, type Deadline } from "./deadline.js";
@@ -69,12 +69,18 @@ export class AdminClient {
         const address = `${host}:${port}`;
         try {
           const reply = await this.call(id, "Status", [], deadline);
-          return { id, address, status: accepted(reply).status, error: null };
+          return { id, address, status: this.#withSplit(accepted(reply).status), error: null };
         } catch (error) {
           return { id, address, status: null, error: (error as Error).message };
         }
       }),
     );
+  }
+
+  /** Adds a split that this client sees, because the node may not know of it. */
+  #withSplit(status: NodeStatus): NodeStatus {
+    const { sightings } = this.#discovery.split;
+    return sightings.length === 0 ? status : { ...status, split: [...(status.split ?? []), ...sightings] };
   }
 
   /**

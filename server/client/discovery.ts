@@ -27,6 +27,7 @@ import { Home, withRestartAdvice } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MemberPolls } from "./member-polls.js";
 import { FallbackLinks } from "./fallback-links.js";
+import { SplitWarning, warnOfSplit } from "./split-warning.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
 /** The least time between two refreshes of the member list. */
@@ -69,6 +70,8 @@ export class Discovery {
   /** How often the client has moved to a restored cluster. */
   restores = 0;
   readonly home: Home;
+  /** @internal Notices that the cluster is split by a restore. */
+  readonly split: SplitWarning;
   /** Whether `CHOICE_MS` has passed. */
   #isOverdue = false;
   /** Whether the choice of the home still waits for busy seeds; see `BUSY_CHOICE_MS`. */
@@ -111,6 +114,7 @@ export class Discovery {
   /** If `identity` is given, the client believes only the nodes of that cluster. */
   constructor(seeds: readonly SeedAddress[], options: LinkOptions, identity?: string) {
     this.home = new Home(identity);
+    this.split = new SplitWarning((message) => warnOfSplit(options, message));
     this.#options = { ...options, clusterIdentity: () => this.home.identity };
     this.#clock = options.runtime.clock;
     this.#polls = new MemberPolls(this.#clock, (link, reply) => {
@@ -314,6 +318,7 @@ export class Discovery {
   #onList(link: Link, reply: Membership | null): void {
     if (reply === null) return;
     link.list = reply;
+    link.heardAtMs = this.#clock.now();
     this.#review();
     this.#adopt(link);
   }
@@ -357,6 +362,7 @@ export class Discovery {
     for (const seed of this.seeds) this.#markIfGone(seed);
     // The steps above may have changed which links are trusted or retired, so judge the links again.
     this.#review();
+    this.split.review(this.links, this.home);
 
     this.#recheckLater();
     this.#polls.update(this.links);
@@ -464,6 +470,8 @@ export class Discovery {
     if (!link.isTrusted || this.#listed === null) return true;
     // The client has found a restored cluster, and moves there once a list shows that its home has no leader.
     if (this.home.hasSuccessor) return true;
+    // A reply from a node from before a restore would prove that the cluster is split.
+    if (this.split.isUnconfirmed) return true;
     // An objection may go away once both the node and the home have an identity to compare.
     return link.objection !== null && (link.identity === null || this.home.identity === null);
   }

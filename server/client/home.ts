@@ -24,7 +24,7 @@ import type { Membership } from "../protocol/members.js";
 import { UNPROVEN } from "../protocol/status.js";
 import type { Link } from "./link.js";
 
-const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, or restart this client";
+const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, and keep its data";
 const NOT_FOLLOWED =
   "it belongs to a restored copy of the cluster, and the original still serves or has removed this address; " +
   "to use the copy, stop the original and give this client the copy's addresses";

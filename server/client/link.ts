@@ -50,6 +50,10 @@ export class Link {
   isRetired = false;
   /** Whether the _node_ that answers at the address has left the list of members, judged by its id. */
   isRemoved = false;
+  /** @internal When the node last proved that it runs, by a handshake or a list of members. */
+  heardAtMs = -Infinity;
+  /** @internal When the client reached the node. All first connections of a client count as made at the same moment. */
+  reachedAtMs = Infinity;
   readonly #clock: Clock;
   /** For each node id, an endpoint whose calls name that node as their target; see `call`. */
   readonly #addressed = new Map<number, ClientEnd>();
@@ -62,7 +66,14 @@ export class Link {
     this.nodeId = id;
     this.#clock = options.runtime.clock;
     this.openedAtMs = this.#clock.now();
+    let wasReady = false;
     const changed = (): void => {
+      if (this.isReady && !wasReady) {
+        this.heardAtMs = this.#clock.now();
+        this.reachedAtMs = this.wasTried ? this.heardAtMs : this.openedAtMs;
+      }
+      wasReady = this.isReady;
+
       const { node } = this.end.state();
       if (node !== null) this.nodeId = Number(node.nodeId);
       this.wasTried = true;

@@ -74,9 +74,11 @@ export class Staying {
       const mayBeRemoved = this.#mayBeRemoved(fromLeadersBefore);
       const unmetFounders = this.#unmetFounders();
 
-      // Step 2: stop if another cluster claims this node, and handle a change of this node's own address.
+      // Step 2: stop if another cluster claims this node, report a split, and handle a change of this node's own
+      // address.
       await this.#rivals.checkCallers();
       await this.#rivals.checkIfRestored(signal);
+      await this.#options.peers.checkForSplit(signal);
       if (signal.aborted) return;
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);
 

@@ -12,6 +12,8 @@ import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { overviewOf } from "./member-overview.js";
+import { moveFinding, movesOf, type Move } from "./moved-nodes.js";
+import { describeSplit, SPLIT_ADVICE } from "../protocol/split.js";
 import { DIFFERS_AGAIN } from "../protocol/comparison.js";
 import { allGroups, DISK_IS_FULL, LAST_COPY, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
@@ -37,13 +39,19 @@ export interface Finding {
 /** Returns the findings, causes before their effects. */
 export function findingsOf(health: Health): Finding[] {
   const { samples } = health;
-  if (isMemoryLastCopy(health)) return rescueFindings(health);
+  const split = splitFindings(samples);
+  if (isMemoryLastCopy(health)) return [...rescueFindings(health), ...split];
 
-  const outage = outageFindings(health);
+  // During a split, the usual remedies would bring back more old nodes, or replace the only copy of some writes.
+  const unlessSplit = (findings: Finding[]): Finding[] => (split.length > 0 ? findings.map(withoutAdvice) : findings);
+  const moves = split.length > 0 ? [] : movesOf(samples);
+  const outage = outageFindings(health, moves);
   const isDefaultOpen = samples.some(({ status }) => status?.isDefaultOpen);
   const settingWarnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
   return [
-    ...outage,
+    ...split,
+    ...moves.map(moveFinding),
+    ...unlessSplit(outage),
 
     // The key/value store of each group.
     ...[...newestStoreStatuses(samples)].flatMap(([name, store]) => [
@@ -56,7 +64,7 @@ export function findingsOf(health: Health): Finding[] {
     ...replicaConflictWarnings(samples),
     ...dnsWarnings(samples),
     ...slownessWarnings(samples),
-    ...nodeErrors(health, outage.length > 0),
+    ...unlessSplit(nodeErrors(health, outage.length > 0, moves)),
 
     // The resources and settings of each node that has answered.
     ...samples.flatMap(({ status }) =>
@@ -104,12 +112,17 @@ export function isMemoryLastCopy(health: Health): boolean {
  */
 function rescueFindings(health: Health): Finding[] {
   const advice = `move the same files back, or run "kvraft backup FILE" with the nodes' secret or certificate; see "Files that are gone" in docs/operate/recovery.md`;
-  const withoutAdvice = [...outageFindings(health), ...nodeErrors(health, true)].map(({ severity, text, node }) => ({
-    severity,
-    text,
-    ...(node !== undefined && { node }),
-  }));
-  return [{ severity: "error", text: LAST_COPY, advice }, ...withoutAdvice];
+  const effects = [...outageFindings(health, []), ...nodeErrors(health, true, [])];
+  return [{ severity: "error", text: LAST_COPY, advice }, ...effects.map(withoutAdvice)];
+}
+
+function withoutAdvice({ severity, text, node }: Finding): Finding {
+  return { severity, text, ...(node !== undefined && { node }) };
+}
+
+function splitFindings(samples: readonly Sample[]): Finding[] {
+  const sightings = samples.flatMap(({ status }) => status?.split ?? []);
+  return sightings.length === 0 ? [] : [{ severity: "error", text: describeSplit(sightings), advice: SPLIT_ADVICE }];
 }
 
 /** Whether all voters were asked for their status. A user may name only some nodes, to see just those. */
@@ -145,7 +158,7 @@ function stoppedGroupFinding(group: string, samples: readonly Sample[]): Finding
 }
 
 /** Returns the reasons why the cluster, or one of its groups, serves no calls. */
-function outageFindings(health: Health): Finding[] {
+function outageFindings(health: Health, moves: readonly Move[]): Finding[] {
   if (health.samples.every(({ status }) => status === null)) {
     return [{ severity: "error", text: "no node answers", advice: "start the nodes, or check their addresses" }];
   }
@@ -158,12 +171,16 @@ function outageFindings(health: Health): Finding[] {
   }
   if (hasMajority) return hasLeader ? [] : [NO_LEADER];
 
+  const text = "there is no majority, so the cluster serves no reads or writes";
+  // A moved node has its data, and its own finding says how to bring it back.
+  if (moves.length > 0) return [{ severity: "error", text }];
+
   const missing = members.filter(({ role, problem }) => role === "voter" && problem !== null).map(({ id }) => id);
   const advice =
     missing.length === 0
       ? "restore the network between the nodes"
       : `bring back node ${missing.join(", ")}; if their data is gone for good, do not start empty nodes, but follow "A lost majority" in docs/operate/recovery.md`;
-  return [{ severity: "error", text: "there is no majority, so the cluster serves no reads or writes", advice }];
+  return [{ severity: "error", text, advice }];
 }
 
 /** Reports host names that resolve badly. Nodes that have the same problem with a peer's name share one finding. */
@@ -299,7 +316,7 @@ export function historyFindings(samples: readonly Sample[], group: string): Find
 }
 
 /** Returns an error for each problem of each node. A node's last error carries the advice. */
-function nodeErrors(health: Health, isOutage: boolean): Finding[] {
+function nodeErrors(health: Health, isOutage: boolean, moves: readonly Move[]): Finding[] {
   const isOutageOfStateMachines = isOutage && overviewOf(health).stoppedGroups !== undefined;
   return health.nodes.flatMap((node, i) => {
     const sample = health.samples[i] as Sample;
@@ -308,7 +325,10 @@ function nodeErrors(health: Health, isOutage: boolean): Finding[] {
     // nothing about a node that is down.
     const isDown = sample.status === null;
     const isCoveredByOutage = isOutageOfStateMachines ? !isDown : isOutage;
-    const advice = adviceFor(sample, node.problems, isCoveredByOutage);
+    // The finding on a move has the advice for the moved node, and for the nodes that miss only that node.
+    const hasMoved = (id: number): boolean => moves.some((move) => move.id === id);
+    const isCoveredByMove = hasMoved(node.id) || (node.problems.length === 0 && node.unreached.every(hasMoved));
+    const advice = adviceFor(sample, node.problems, isCoveredByOutage || isCoveredByMove);
     return lines.map((text, line): Finding => {
       const isLast = line === lines.length - 1;
       return { severity: "error", text, node: node.id, ...(isLast && advice !== null && { advice }) };
@@ -317,7 +337,7 @@ function nodeErrors(health: Health, isOutage: boolean): Finding[] {
 }
 
 /** Returns the remedy for a node's most serious problem, or null if another text has the remedy already. */
-function adviceFor({ status }: Sample, problems: readonly string[], isCoveredByOutage: boolean): string | null {
+function adviceFor({ status }: Sample, problems: readonly string[], isCovered: boolean): string | null {
   const has = (text: string): boolean => problems.some((problem) => problem.includes(text));
   // The text of `filesGone` includes its remedy.
   if (status?.filesGone !== undefined) return null;
@@ -329,7 +349,7 @@ function adviceFor({ status }: Sample, problems: readonly string[], isCoveredByO
   // Each stopped state machine accounts for one failed group.
   const hasOtherFailure = failedGroups.length > stopped.length;
   if (hasOtherFailure) return "read its log, remove the cause, and restart it";
-  if (isCoveredByOutage) return null;
+  if (isCovered) return null;
 
   if (stopped.some((group) => !needsUpgrade(status, group))) {
     return "read its log, fix the state machine, and restart the node";

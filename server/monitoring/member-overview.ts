@@ -45,6 +45,8 @@ export interface MemberOverview {
    * `hasMajority` is false.
    */
   readonly stoppedGroups?: readonly string[];
+  /** @internal Present while the cluster is split by a restore. The other fields then describe only one side. */
+  readonly isSplit?: true;
   /** Whether every group has a leader. */
   readonly hasLeader?: boolean;
   /**
@@ -114,6 +116,7 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
     isChanging: members.some(({ change }) => change !== null),
     hasMajority: views.length > 0 && withoutMajority.length === 0,
     ...(isDueToStateMachines && { stoppedGroups: withoutMajority.map(({ name }) => name) }),
+    ...(samples.some(({ status }) => status?.split !== undefined) && { isSplit: true }),
     hasLeader: views.length > 0 && leaderless.length === 0,
     failuresTolerated,
     warnings: loneFounderWarnings(samples),

@@ -169,6 +169,10 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
   kvraft_disk_full: ["1 while the disk has no room for more data", (node) => (node.diskSpace === "full" ? 1 : 0)],
   kvraft_slow_disk_seconds: ["time of a sync while the disk stays slow, or 0", (node) => slowMsOf(node) / 1000],
   kvraft_files_gone: ["1 while the node's files are deleted, moved or replaced", (node) => (node.filesGone ? 1 : 0)],
+  kvraft_split_by_restore: [
+    "1 while nodes from before a restore run beside restored ones",
+    (node) => (node.split ? 1 : 0),
+  ],
   kvraft_awaits_repair: ["1 while a node with damaged files waits to be replaced", (node) => (node.isDamaged ? 1 : 0)],
   kvraft_node_damage_found: ["damage found at the start, or later in node.json", (node) => node.damageFound ?? null],
   kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],

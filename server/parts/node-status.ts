@@ -84,6 +84,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const keptFiles = keptFilesStatus(parts.files.space.keeper.keptFiles);
   const loopback = loopbackWarning(parts);
   const expiryWarnings = parts.credentials.expiryWarnings();
+  const { split } = parts.peers;
   const previousSecret = parts.rotation.status();
   return {
     id: parts.id,
@@ -135,6 +136,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     desired: parts.system.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: state.name === "removed",
+    ...(split.length > 0 && { split }),
 
     // The connections.
     peers,

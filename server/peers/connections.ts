@@ -5,6 +5,9 @@ import type { NodeAddress } from "../config/settings.js";
 /** A connection to a node that is not a member closes after one to two times this long without a call. */
 const IDLE_MS = 5000;
 
+/** The options with which a handshake names no address, cluster identity or instance. */
+const HIDDEN = { advertised: "", clusterIdentity: (): null => null, instanceId: (): string => ANY_INSTANCE };
+
 export interface PeerConnection {
   readonly id: number;
   readonly end: NodeEnd;
@@ -56,8 +59,12 @@ export class PeerConnections {
 
   /** Like `anonymous`, but it also hides this node's address, and the restore that it began from. */
   probe({ id, host, port }: NodeAddress): NodeEnd {
-    const hidden = { advertised: "", clusterIdentity: (): null => null, instanceId: (): string => ANY_INSTANCE };
-    return connectTo({ ...this.#options, ...hidden, host, port, expectNodeId: String(id) });
+    return connectTo({ ...this.#options, ...HIDDEN, host, port, expectNodeId: String(id) });
+  }
+
+  /** Like `probe`, but it accepts a node with any id. */
+  probeAddress({ host, port }: NodeAddress): NodeEnd {
+    return connectTo({ ...this.#options, ...HIDDEN, host, port, expectNodeId: "" });
   }
 
   /**

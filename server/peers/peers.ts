@@ -12,7 +12,7 @@ import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { Internal, isIP, withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import { isIdentityRefusal } from "../../transport/index.js";
+import { isIdentityRefusal, silentLogger } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -21,12 +21,14 @@ import type { Identity } from "../identity/identity.js";
 import { isSlowAdminCall, NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { groupEnd } from "../protocol/group-routes.js";
 import type { Membership } from "../protocol/members.js";
+import type { Sighting } from "../protocol/split.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import type { NodeStatus, PeerStatus, Sample } from "../protocol/status.js";
 import { AddressBook, MAX_HINTS, nodeAt, type MemberAddress } from "./address-book.js";
 import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
 import { CrashHints } from "./crash-hints.js";
 import { refusalOf } from "./local-end.js";
+import { SplitWatch } from "./split-watch.js";
 
 /** The timeout of an admin RPC to a peer. */
 const ADMIN_TIMEOUT_MS = 1000;
@@ -58,6 +60,8 @@ export class Peers {
 
   /** The nodes of other clusters that have called this one. The key is their `keyOf`. */
   readonly #strangers = new Map<string, NodeAddress>();
+  /** The address that each peer has announced, by id, while that peer is connected to this node. */
+  readonly #callers = new Map<number, string>();
   /** The other members, each with its connection. */
   #peers: readonly Peer[] = [];
   /** The generation of the newest member list. It rises with each change of members. */
@@ -69,6 +73,7 @@ export class Peers {
   readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
   readonly #addresses: AddressBook;
+  readonly #split: SplitWatch;
 
   readonly #config: ResolvedNode;
   /** The record of the node's data directory, which is stored in node.json. */
@@ -91,29 +96,40 @@ export class Peers {
     this.#bootId = randomToken(options.runtime);
     const instanceId = (): string | null => identity.announcedInstance;
     const clusterIdentity = (): string | null => identity.clusterIdentity;
+    this.#split = new SplitWatch({
+      clock: this.#clock,
+      logger: options.logger ?? silentLogger,
+      lineage: () => ({ identity: clusterIdentity(), instanceId: instanceId() }),
+      ownSide: () => this.nodes.filter(({ id }) => id === myid || this.isConnected(id)),
+      ask: (node, signal) => this.#askOnce(this.#connections.probeAddress(node), signal),
+    });
 
     // Incoming connections. If a peer's connections show that it has crashed, each group is told to suspect that peer,
     // in case it was the leader.
     const crashes = new CrashHints(this.#clock, (id, closedAt) => {
       for (const log of this.#logs) log[Internal.suspectLeader]?.(id, closedAt);
     });
-    this.listenOptions = {
+    const listenOptions: Peers["listenOptions"] & Pick<ListenOptions, "onOtherInstance"> = {
       forwarding: { bootId: this.#bootId, peerOf: (id) => this.#peers.find((peer) => String(peer.id) === id)?.end },
       instanceId,
       clusterIdentity,
       // The members change, so the listener accepts an authenticated node whatever its id.
       anyNodeId: true,
       onStranger: (id, advertised) => this.#noteStranger(Number(id), advertised),
+      onOtherInstance: (claim) => this.#split.noteCaller(claim),
       onPeer: (id, advertised) => {
+        if (advertised !== "") this.#callers.set(Number(id), advertised);
         crashes.onConnected(Number(id));
         const peer = { id: Number(id), address: advertised };
         this.#addresses.noteAnnounced(peer);
         this.hint(peer);
       },
       onPeerGone: (nodeId) => {
+        this.#callers.delete(Number(nodeId));
         for (const { id, end } of this.#peers) if (String(id) === nodeId) crashes.onDisconnected(id, end);
       },
     };
+    this.listenOptions = listenOptions;
 
     // Outgoing connections.
     const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
@@ -267,6 +283,7 @@ export class Peers {
   membership(): Membership {
     // The one member that is not among the peers is this node.
     const bootIdOf = (id: number): string => this.#peers.find((peer) => peer.id === id)?.end.bootId ?? this.#bootId;
+    const split = this.#split.authenticated;
     return {
       generation: this.#generation,
       members: this.nodes.map(({ id, host, port }) => ({ id, host, port, bootId: bootIdOf(id) })),
@@ -274,6 +291,7 @@ export class Peers {
         identity: this.#identity.clusterIdentity,
         instanceId: this.#identity.announcedInstance,
         hasLeader: this.#logs.some((log) => log.leaderHint() !== null),
+        ...(split.length > 0 && { split }),
       },
     };
   }
@@ -373,6 +391,11 @@ export class Peers {
     // cluster was restored from a backup, the connection must also hide that restore's id, and this node's address.
     const isRestored = this.#identity.instanceId !== null;
     const end = isRestored ? this.#connections.probe(node) : this.#connections.anonymous(node);
+    return await this.#askOnce(end, signal);
+  }
+
+  /** Asks for the standing of the node behind a new connection, and closes that connection. */
+  async #askOnce(end: NodeEnd, signal?: AbortSignal): Promise<Standing | null> {
     const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, ...(signal && { signal }) };
     try {
       await end.ready(deadline);
@@ -420,6 +443,17 @@ export class Peers {
     this.#connections.skipBackoff(id);
   }
 
+  /** @internal The nodes of both sides. It is empty unless the cluster is split by a restore. */
+  get split(): Sighting[] {
+    return this.#split.sightings;
+  }
+
+  /** @internal Looks for the other side of a split at the members' addresses, and logs what has changed. */
+  checkForSplit(signal: AbortSignal): Promise<void> {
+    const members = this.#peers.map(({ end, ...node }) => ({ ...node, error: end.state().error }));
+    return this.#split.check(members, signal);
+  }
+
   /** Returns an error if most peers refuse this node; see `refusalOf`. */
   refusal(): RefusedError | null {
     return refusalOf(this.#peers.map(({ end }) => end));
@@ -464,7 +498,12 @@ export class Peers {
       const { status, missedPings = 0, error, inFlight, queuedBytes } = end.state();
       const address = addressText({ host, port });
       const dnsProblem = status === "ready" ? null : end.dns?.trouble();
-      const problems = { error: error?.message ?? null, ...(dnsProblem && { dnsProblem }) };
+      const announced = status === "ready" ? undefined : this.#callers.get(id);
+      const problems = {
+        error: error?.message ?? null,
+        ...(dnsProblem && { dnsProblem }),
+        ...(announced && { announced }),
+      };
       return { id, address, connection: status, missedPings, ...problems, inFlight, queuedBytes };
     });
   }

@@ -9,7 +9,7 @@
 // as floor -5000.
 
 import { randomBytes, type Runtime } from "../../runtime/index.js";
-import { NAMED_RESTORE, type InstanceId } from "../../transport/index.js";
+import { ANY_INSTANCE, isNamedRestore, NAMED_RESTORE, type InstanceId } from "../../transport/index.js";
 
 const RANDOM_BYTES = 8;
 
@@ -27,6 +27,20 @@ export function newInstanceId(floor: number, kind: RestoreKind, runtime: Runtime
 
 export function floorOf(id: InstanceId | undefined): number {
   return Number.parseInt(id ?? "0", 10) || 0;
+}
+
+/** A node's cluster and instance. The instance is undefined, or `ANY_INSTANCE`, while the node is empty. */
+export interface Lineage {
+  readonly identity: string | null;
+  readonly instanceId: InstanceId | undefined;
+}
+
+/** Whether `later` belongs to a later restore of the cluster of `earlier`. A trial restore is on neither side. */
+export function isRestoreOf(later: Lineage, earlier: Lineage): boolean {
+  if (earlier.instanceId === undefined || earlier.instanceId === ANY_INSTANCE) return false;
+  const isSameCluster = later.identity === earlier.identity || isNamedRestore(later.instanceId);
+  const earlierFloor = floorOf(earlier.instanceId);
+  return isSameCluster && earlierFloor >= 0 && floorOf(later.instanceId) > earlierFloor;
 }
 
 export function newClusterIdentity(runtime: Runtime): string {

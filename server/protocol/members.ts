@@ -7,6 +7,7 @@
 import { crc32, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import type { InstanceId } from "../../transport/index.js";
+import type { Sighting } from "./split.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import { ParkedPolls } from "./parked-polls.js";
 
@@ -64,6 +65,8 @@ export interface Membership {
      */
     readonly instanceId: InstanceId;
     readonly hasLeader: boolean;
+    /** @internal The nodes of both sides, if the node has found its cluster split by a restore (split.ts). */
+    readonly split?: readonly Sighting[];
   };
 }
 

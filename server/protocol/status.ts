@@ -9,6 +9,7 @@ import type { StorageStats } from "../../storage/index.js";
 import type { EndState } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { ComparisonStatus } from "./comparison.js";
+import type { Sighting } from "./split.js";
 import type { StoreStatus } from "./store-status.js";
 
 export { fullness, NEARLY_FULL, type StoreStatus } from "./store-status.js";
@@ -128,6 +129,8 @@ export interface PeerStatus {
   readonly error: string | null;
   /** Present if the peer is not connected, and the lookups of its name fail or are slow. */
   readonly dnsProblem?: string;
+  /** @internal The peer's own address, if this node cannot connect to `address`, while the peer is connected to it. */
+  readonly announced?: string;
   readonly inFlight: number;
   readonly queuedBytes: number;
 }
@@ -266,6 +269,11 @@ export interface NodeStatus {
   readonly isOutOfInodes?: boolean;
   /** Set while the node's files are deleted, moved or replaced. It names the file and the remedy. */
   readonly filesGone?: string;
+  /**
+   * @internal The nodes of both sides, while the cluster is split by a restore (split.ts). A client adds those that it
+   * has seen itself, because nodes before release 0.13.0 report none.
+   */
+  readonly split?: readonly Sighting[];
   /** Present if the disk or a link stays slow. */
   readonly slow?: readonly Slowness[];
   /** The setting `preferredLeaders`, if it is set. */

@@ -38,6 +38,7 @@ const SECTIONS = new Map(
 const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
 const CONFLICT = "A conflict that remains";
 const TWO_CLUSTERS = "Two clusters claim one node";
+const RETURNED = "Old nodes have returned";
 const SINGLE = ["A damaged only copy"];
 const SHARDED = ["A move that does not finish", "A lost shard group"];
 
@@ -80,7 +81,9 @@ function damage(cwd: string, id: number, from: string): void {
 }
 
 test("each section with commands is run below", () => {
-  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, TWO_CLUSTERS, ...SINGLE, ...SHARDED].sort());
+  expect([...SECTIONS.keys()].sort()).toEqual(
+    [...PLAIN, CONFLICT, TWO_CLUSTERS, RETURNED, ...SINGLE, ...SHARDED].sort(),
+  );
 });
 
 test("a recipe that moves a node's data aside does nothing to that data when it is pasted again", async () => {
@@ -131,6 +134,53 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
   expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual([".gitignore", "node-1", "node-2", "node-3"]);
   const restored = [1, 2, 3].map((id) => serve(id, nodes, "rebuilt"));
   expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
+});
+
+test.for([
+  { kept: "restored", other: "old" },
+  { kept: "old", other: "restored" },
+])("the lost majority returns, and the operator keeps the $kept side", async ({ kept, other }) => {
+  const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+  const [a, b, c] = addresses;
+  const commands = SECTIONS.get(RETURNED)!.map((line) =>
+    line.replace(/\b([abc]):7001/g, (_, host) => addresses["abc".indexOf(host)]),
+  );
+  const [diff, reunite] = commands.slice(-2);
+  const nodes = `1=${a},2=${b},3=${c}`;
+  const { cwd, type, run, serve, client, untilWell } = terminal(nodes);
+  const original = [1, 2, 3].map((id) => serve(id));
+  await client.clerk.put("stock", "before the outage", LIMIT);
+  await untilWell();
+  await client.verify();
+  await client.close();
+  await Promise.all(original.map((child) => child.kill()));
+
+  await run("npx kvraft backup survivor.backup --from-dir kvraft-data/node-1");
+  const steps = await run(`npx kvraft restore survivor.backup --nodes 1=${a} --data-dir rebuilt`);
+  expect(steps).toMatch(/may boot again.*unplug or block.*only the new nodes' addresses/s);
+  expect(steps).toContain(`follow "${RETURNED}"`);
+  const survivor = serve(1, `1=${a}`, "rebuilt");
+  await run(`npx kvraft put stock restored --nodes ${a} --timeout 60s`);
+  const both = [survivor, serve(2), serve(3)];
+  await run(`npx kvraft put stock old --nodes ${b},${c} --timeout 60s`);
+  await until(WAIT_MS, "all nodes log it", () => both.every(({ stderr }) => stderr.includes("split by a restore")));
+
+  // A program that was given only the restored node's address is safe, and any other is warned.
+  expect(await run(`npx kvraft get stock --nodes ${a}`)).toBe("restored");
+  const warned = type("npx kvraft get stock");
+  expect(await warned.ended).toBe(Exit.ok);
+  expect(warned.stderr.match(/^kvraft: warning: the cluster is split by a restore/gm)).toHaveLength(1);
+  const status = await run("npx kvraft status", Exit.no);
+  expect(status.match(/what to do: .*/g)).toEqual([expect.stringContaining(`"${RETURNED}"`)]);
+
+  for (const line of commands.slice(0, -2)) await run(line);
+  expect((await run(diff, 1)).match(/^[<>].*/gm)).toHaveLength(2);
+  await Promise.all(both.map((child) => child.kill("SIGTERM")));
+  await run(reunite.replace("restored-side", `${kept}-side`));
+  for (const id of [1, 2, 3]) serve(id, nodes, "reunited");
+  expect(await run("npx kvraft get stock --timeout 60s")).toBe(kept);
+  await until(WAIT_MS, "status finds nothing wrong", async () => (await type("npx kvraft status").ended) === Exit.ok);
+  expect(readFileSync(join(cwd, `${other}-side.jsonl`), "utf8")).toContain(`{"key":"stock","value":"${other}"}`);
 });
 
 test("one node is grown by editing nodes: the operator takes the wrong way, and then the right one", async () => {

@@ -29,6 +29,8 @@ test("kvraft restore reads a file or a pipe, takes flags or a configuration, and
   expect(piped.out).not.toContain("digits");
   expect(piped.out).toContain("group kv: 1 key, 0 leases");
   expect(piped.out).toContain('with engine raft and cluster id "kvraft"');
+  expect(piped.out).toContain("may boot again");
+  expect((await kvraft(["restore", at("backup"), ...into("trial"), "--trial"])).out).not.toContain("may boot again");
   expect((await kvraft(["restore", at("backup"), ...into("new")])).code).toBe(5);
   await using kv = await openStore({ dataDir: at("new") });
   expect(await kv.get("every/report/.last")).toBe("0");

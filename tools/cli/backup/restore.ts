@@ -70,6 +70,13 @@ const ownFlags = {
   ),
 };
 
+const OLD_MACHINES = [
+  "an old machine that is off now may boot again, and a majority of old nodes would then serve the old data:",
+  "  unplug or block each one now, and move its data directory aside before its node starts",
+  "  give every program only the new nodes' addresses",
+  '  if old nodes have returned, delete nothing, and follow "Old nodes have returned" in docs/operate/recovery.md',
+];
+
 /** Adds `kvraft restore`, which writes the data directories of a new cluster. */
 export function restoreCommand(program: Command, outside: Outside): void {
   addCommand(program, outside, { name: "restore", flags: ownFlags }, (texts, [file = ""]) => run(file, texts, outside));
@@ -227,6 +234,7 @@ function stepsForCluster(report: RestoreReport): string[] {
   if (etcd !== undefined && report.nodes.length > 1) {
     lines.push("unlike with etcd, do not restore on each machine: every run makes a different cluster");
   }
+  if (etcd === undefined && !report.isTrial) lines.push("", ...OLD_MACHINES);
   return lines;
 }
 

@@ -1,0 +1,42 @@
+// The lost majority that returns after a restore still runs the last release, whose nodes may not report a split.
+
+import { expect, onTestFinished, test } from "vitest";
+
+import type * as Server from "../../server/index.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses, scratch } from "../harness/process/nodes.js";
+import { expectWarnings } from "../harness/warnings.js";
+import { current, latest, type Build } from "./build.js";
+import { LIMIT, SECRET, WAIT_MS } from "./cluster.js";
+
+const SPLIT = "the cluster is split by a restore";
+
+const serverOf = (build: Build) => build.load("kvraft/server") as typeof Server;
+
+test("a client, status and the restored node notice old nodes of the last release", async () => {
+  expectWarnings(SPLIT);
+  const nodes = await addresses(3);
+  const start = async (build: Build, settings) => {
+    const node = await serverOf(build).startNode({ secret: SECRET, ...settings });
+    onTestFinished(() => node.close());
+    return node;
+  };
+  const dataDir = scratch();
+  const startOld = (ids: number[]) => Promise.all(ids.map((myid) => start(latest, { nodes, myid, dataDir })));
+  const original = await startOld([1, 2, 3]);
+  await expect.poll(() => original.every((node) => node.status().clusterIdentity), { timeout: WAIT_MS }).toBe(true);
+  await Promise.all(original.map((node) => node.close()));
+
+  const { backupFromDirectory, restore } = serverOf(current);
+  const alone = { nodes: [nodes[0]], dataDir: scratch() };
+  await restore(backupFromDirectory(`${dataDir}/node-1`), alone);
+  const survivor = await start(current, { ...alone, myid: 1 });
+  const [returned] = await startOld([2, 3]);
+  await returned.clerk.put("k", "v", LIMIT);
+
+  const list = nodes.map(({ host, port }) => `${host}:${port}`).join(",");
+  const { out } = await kvraft(["status", "--nodes", list], { KVRAFT_SECRET: SECRET });
+  expect(out).toContain(`${SPLIT}: restored nodes run at 127.0.0.1:${nodes[0].port},`);
+  expect(out.match(/what to do: .*/g)).toEqual([expect.stringContaining("delete nothing")]);
+  await expect.poll(() => survivor.status().split?.length, { timeout: WAIT_MS }).toBe(3);
+});
