@@ -12,7 +12,7 @@ import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { overviewOf } from "./member-overview.js";
-import { moveFinding, movesOf, type Move } from "./moved-nodes.js";
+import { describeMove, movesOf, type Move } from "./moved-nodes.js";
 import { describeSplit, SPLIT_ADVICE } from "../protocol/split.js";
 import { DIFFERS_AGAIN } from "../protocol/comparison.js";
 import { allGroups, DISK_IS_FULL, LAST_COPY, type NodeStatus, type Sample } from "../protocol/status.js";
@@ -50,7 +50,7 @@ export function findingsOf(health: Health): Finding[] {
   const settingWarnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
   return [
     ...split,
-    ...moves.map(moveFinding),
+    ...moves.map((move): Finding => ({ severity: "error", ...describeMove(move), node: move.id })),
     ...unlessSplit(outage),
 
     // The key/value store of each group.

@@ -4,7 +4,6 @@
 
 import { getOrMake } from "../../runtime/index.js";
 import type { Sample } from "../protocol/status.js";
-import type { Finding } from "./findings.js";
 import { groupViews, memberOf } from "./group-views.js";
 
 export interface Move {
@@ -32,14 +31,12 @@ export function movesOf(samples: readonly Sample[]): Move[] {
   return [...moves.values()];
 }
 
-export function moveFinding({ id, address, dialled, callers }: Move): Finding {
+export function describeMove({ id, address, dialled, callers }: Move): { text: string; advice: string } {
   const others = `node ${callers.join(", ")}`;
   // The dialled address may also be right, and belong to a proxy that is down.
   const ifProxy = `if ${dialled} is a proxy or a tunnel, repair that instead`;
   return {
-    severity: "error",
     text: `node ${id} runs at ${address}, but ${others} ${callers.length === 1 ? "dials" : "dial"} it at ${dialled}`,
     advice: `put ${id}=${address} into the nodes setting of ${others}, and restart one at a time; ${ifProxy}`,
-    node: id,
   };
 }

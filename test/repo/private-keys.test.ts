@@ -37,7 +37,9 @@ const MADE_BY_KVRAFT = [
   "ServerLog",
   // These are decoded from replies and stored data, which cannot hold symbols.
   "ComparisonStatus",
+  "Membership",
   "NodeStatus",
+  "PeerStatus",
   "Placement",
   "ShardMapState",
   "UserRecord",
