@@ -158,7 +158,9 @@ describe.each([
       for (const id of cluster.ids) cluster.crash(id);
       await cluster.startAll();
       await cluster.leader();
-      await expect(clerk.get("config/a", { timeoutMs: 3000 })).rejects.toThrow(/before a restore/);
+      await expect(clerk.get("config/a", { timeoutMs: 3000 })).rejects.toThrow(
+        /before a restore; stop that node, and keep its data/,
+      );
     }),
   );
 

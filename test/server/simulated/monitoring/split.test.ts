@@ -149,6 +149,21 @@ describe("the lost majority returns", () => {
   );
 
   test(
+    "a client that moves to the restored node warns of an old node that was left running",
+    restoreStory(async (nodes) => {
+      const backup = await startOld(nodes);
+      const { client, warnings } = connect(nodes, [3, 4]);
+      await client.ready();
+      await nodes.stop(1, 2);
+      await nodes.sleep(10_000);
+      await (await nodes.restore(backup, { map: [4] })).startAll();
+      await nodes.sleep(5000);
+      expect(warnings).toEqual([expect.stringContaining(sides(nodes, [4], [3]))]);
+      expect(warnings[0]).toContain(`uses the side of ${nodes.addresses([4])[0]}.`);
+    }),
+  );
+
+  test(
     "in a sharded store, a client warns once for all groups, and status names each group",
     restoreStory(async (nodes) => {
       const layout = { map: [7], east: [1, 2, 3], west: [4, 5, 6] };
