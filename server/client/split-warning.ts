@@ -42,14 +42,13 @@ export class SplitWarning {
 
   /** Call it after `home` has reviewed these links. */
   review(links: readonly Link[], home: Home): void {
-    // The machine of a removed member may serve a copy of the cluster by now. An empty node belongs to neither side.
-    const connected = links.filter(
-      (link) => link.isTrusted && !link.isRetired && link.isReady && link.instanceId !== undefined,
-    );
+    const connected = links.filter((link) => link.isTrusted && link.isReady && link.instanceId !== undefined);
     const own = connected.filter(({ objection }) => objection === null);
-    const pairs = connected.flatMap((restored) =>
-      connected.flatMap((old) => (isRestoreOf(restored, old) ? { restored, old } : [])),
-    );
+    // The machine of a removed member may serve a copy by now. But an old node counts at any address, because a move to
+    // the restored cluster retires the old addresses too.
+    const pairs = connected
+      .filter(({ isRetired }) => !isRetired)
+      .flatMap((restored) => connected.flatMap((old) => (isRestoreOf(restored, old) ? { restored, old } : [])));
     const related = pairs.filter(({ restored, old }) => own.includes(restored) || own.includes(old));
 
     // A connection to a machine that has lost its power looks ready for some seconds, also after an ordinary restore.
