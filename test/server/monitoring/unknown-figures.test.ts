@@ -17,6 +17,7 @@ const ALWAYS_KNOWN = [
   "kvraft_disk_full",
   "kvraft_slow_disk_seconds",
   "kvraft_files_gone",
+  "kvraft_split_by_restore",
   "kvraft_awaits_repair",
   "kvraft_uptime_seconds",
   "kvraft_memory_resident_bytes",
