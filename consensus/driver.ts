@@ -146,7 +146,6 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#onBadSnapshot = options.onBadSnapshot;
     this.#observer = options.observer ?? defaultObserverOf(runtime as ObserverSource);
 
-    // Create the core from the stored state.
     const coreOptions = loadCoreOptions(engine.name, options, myId, ids);
     const { electionTimeoutMaxMs, maxEntryBytes } = coreOptions.config;
     this.#maxEntryBytes = maxEntryBytes;

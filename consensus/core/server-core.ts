@@ -173,7 +173,6 @@ export class ServerCore<
     }
   }
 
-  /** Sets the state's clock to `now`, and returns the state. */
   #advanceClock(now: number): S {
     assert(now >= this.state.now, () => `time went back from ${this.state.now} to ${now}`);
     this.state.now = now;

@@ -47,9 +47,6 @@ function campaign(state: RaftState, isTransfer: boolean): void {
   state.becomeCandidate();
 }
 
-/**
- * Sends RequestVote to one voter.
- */
 export function requestVote(state: RaftState, voter: number): void {
   const preVote = state.role === "precandidate";
   const message: RequestVote = {

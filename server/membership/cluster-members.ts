@@ -305,7 +305,7 @@ export class ClusterMembers {
 function listTimeouts(givenMs: number | undefined): { pollTimeoutMs: number; catchUpMs: number; maxStallMs: number } {
   const totalMs = givenMs ?? Infinity;
 
-  // One poll of all nodes takes at most half of the caller's time.
+  // One round of requests to the nodes takes at most half of the caller's time.
   const pollTimeoutMs = Math.min(totalMs / 2, STATUS_TIMEOUT_MS);
 
   // Each poll of a node that is down takes its whole timeout. So only a call with ample time waits for members that

@@ -334,7 +334,6 @@ export class CommandBatcher extends Batcher {
     return this.options.clock.now() - this.#sessionUsedAt > this.#idleTimeoutMs * IDLE_FRACTION;
   }
 
-  /** Assigns the session's next sequence numbers to the commands of a request. */
   #assignSequenceNumbers(request: Request): void {
     request.firstSeq = this.#nextSeq;
     this.#nextSeq += request.calls.length;

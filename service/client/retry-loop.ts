@@ -74,7 +74,6 @@ export class RetryLoop {
     return this.#failuresAfterSwitch >= ends.length;
   }
 
-  /** Ends the current backoff, if there is one. */
   interruptBackoff(): void {
     this.#endBackoff?.();
   }

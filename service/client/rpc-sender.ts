@@ -206,7 +206,6 @@ export class RpcSender implements CopySender {
     }
   }
 
-  /** Ends the current attempt, if there is one. */
   #finishAttempt(reply: Reply | null): void {
     const copy = this.#inFlight;
     this.#inFlight = null;

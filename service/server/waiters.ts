@@ -120,7 +120,6 @@ export class Waiters<R> {
     this.wakeProposers();
   };
 
-  /** Rejects all waiters with the error that has stopped the server. */
   rejectAll(error: Error): void {
     for (const [, { reject }] of this.#byIndex) reject(error);
     this.#byIndex.clear();

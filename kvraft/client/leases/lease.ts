@@ -57,7 +57,6 @@ export interface KeepAliveStore {
   readonly clock: Clock;
   /** The leases that the clerk renews. Closing the clerk revokes them. */
   readonly leases: RenewedLeases;
-  /** Returns the id for a new lease. */
   newLease(): number;
   /**
    * Explains why a request for a lease or a lock has timed out. Returns what each server that holds `key` last replied,

@@ -55,10 +55,10 @@ export class TtlClock {
   /** The number of leases that count by this clock. */
   leases = 0;
 
-  // The store calls `advance` at the start of each command. That sets the next two fields, which hold for that command.
+  // The store calls `advance` at the start of each command. That updates the next two fields.
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
   epoch: Epoch | undefined;
-  /** The wall-clock time minus the TTL clock in the current command's stamp, or Infinity if that is unknown. */
+  /** The wall-clock time minus the TTL clock in the last valid stamp, or Infinity if that is unknown. */
   #offsetMs = Infinity;
 
   /** Undefined until the first stamp of cluster version 4. */
