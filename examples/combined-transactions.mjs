@@ -4,8 +4,10 @@
 // What that costs:
 // - The callers of a batch share one revision, and a watch reports only the net change of each key.
 // - A caller has no timeout or signal of its own. The Clerk's default timeout applies to the whole batch.
+// - A function that throws makes others of its batch run again, and they may then commit in another order.
 // - Functions that use different keys get slower, because they run one after another. Combine only those of one record.
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { realpathSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
@@ -14,7 +16,7 @@ const MAX_BATCH = 128;
 
 /**
  * Returns a function like `clerk.transaction`, without options. Each function that it gets sees the writes of those
- * before it, and must await all its calls of `tx`.
+ * before it in its batch. It must await all its calls of `tx`, and must not wait for another queued function.
  */
 export function combineTransactions(clerk) {
   const queue = [];
@@ -28,7 +30,8 @@ export function combineTransactions(clerk) {
 
   return (body) =>
     new Promise((resolve, reject) => {
-      queue.push({ body, resolve, reject });
+      // Unbound, the function would see another caller's AsyncLocalStorage, such as that request's user.
+      queue.push({ body: AsyncResource.bind(body), resolve, reject });
       if (!isRunning) void runQueue();
     });
 }
@@ -39,14 +42,16 @@ async function runBatch(clerk, calls) {
     const results = await clerk.transaction((tx) => runInOrder(tx, calls));
     calls.forEach(({ resolve }, i) => resolve(results[i]));
   } catch (error) {
-    // If the batch may have committed, running a function again could apply it twice.
-    if (calls.length === 1 || error?.maybeApplied) {
+    // If the batch may have committed, running a function again could apply it twice. After a timeout, the callers have
+    // waited long enough.
+    if (calls.length === 1 || error?.maybeApplied || error?.code === "TIMEOUT") {
       for (const { reject } of calls) reject(error);
       return;
     }
 
-    // A function that throws cancels the writes of all. So each runs again alone, and only that one fails.
-    await Promise.all(calls.map((call) => runBatch(clerk, [call])));
+    // A function that throws cancels the writes of all. So halve the batch until that one is alone, and fails alone.
+    const middle = Math.ceil(calls.length / 2);
+    await Promise.all([runBatch(clerk, calls.slice(0, middle)), runBatch(clerk, calls.slice(middle))]);
   }
 }
 

@@ -1,9 +1,12 @@
 // @module-tag slow
 // Runs examples/combined-transactions.mjs in the simulator.
 
-import { expect, test } from "vitest";
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { expect, test, vi } from "vitest";
 
 import { bookSeat, combineTransactions } from "../../examples/combined-transactions.mjs";
+import { openStore } from "../../server/index.js";
 import { simulateStore } from "../../testing/index.js";
 import { byDepth } from "../harness/runner/depth.js";
 
@@ -75,3 +78,39 @@ test("callers that wait together share one revision, in the order of their calls
     const { entries } = await kv.list("seats/");
     expect(new Set(entries.map(({ modified }) => modified)).size).toBe(2);
   }));
+
+test("if one function throws, most of its neighbours still share their commits", () =>
+  simulateStore({ seeds: 1 }, async (cluster) => {
+    const kv = cluster.clerk();
+    await kv.putJSON("show", { seats: SEATS, booked: 0 });
+    const transaction = combineTransactions(kv);
+    const book = (i) =>
+      transaction(async (tx) => {
+        await bookSeat(tx, `${i}`);
+        if (i === 50) throw new Error("the guest has left");
+      });
+    const outcomes = await Promise.allSettled(Array.from({ length: 129 }, (_, i) => book(i)));
+    expect(outcomes.flatMap(({ status }, i) => (status === "rejected" ? [i] : []))).toEqual([50]);
+    const { entries } = await kv.list("seats/");
+    expect(entries).toHaveLength(128);
+    // The first caller runs alone, and each halving of the other 128 commits one half.
+    expect(new Set(entries.map(({ modified }) => modified)).size).toBe(1 + 7);
+  }));
+
+test("a batch that times out does not run again", async () => {
+  const timeout = Object.assign(new Error("the store is down"), { code: "TIMEOUT" });
+  const clerk = { transaction: vi.fn<() => Promise<never>>().mockRejectedValue(timeout) };
+  const transaction = combineTransactions(clerk);
+  const outcomes = await Promise.allSettled(Array.from({ length: 100 }, () => transaction(() => {})));
+  expect(new Set(outcomes.map(({ reason }) => reason))).toEqual(new Set([timeout]));
+  expect(clerk.transaction).toHaveBeenCalledTimes(2);
+});
+
+test("each function sees the AsyncLocalStorage of its own caller", async () => {
+  await using kv = await openStore();
+  const transaction = combineTransactions(kv);
+  const user = new AsyncLocalStorage();
+  const names = ["ada", "bob", "cy"];
+  const seen = names.map((name) => user.run(name, () => transaction(() => user.getStore())));
+  expect(await Promise.all(seen)).toEqual(names);
+});
