@@ -84,7 +84,8 @@ export function sessionStore<Store extends object>(
 
   const get = async (id: string): Promise<StoredSession | null> => {
     const entry = await keys.keepOpen((openKeys) => reads.entry(openKeys, id));
-    return entry && sessionOf(entry);
+    // A key can be read for a moment after its TTL. Fastify would regenerate that session, and fail at its deletion.
+    return entry === null || entry.remainingMs === 0 ? null : sessionOf(entry);
   };
 
   /**

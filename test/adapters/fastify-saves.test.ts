@@ -149,6 +149,15 @@ test("if reads show no TTL, as on an old cluster, a renewal stores the cookie's 
     expect(Date.parse((await get("id")).cookie.expires)).toBe(60_000);
   }));
 
+// The plugin would regenerate such a session, and answer with an error if the key is deleted meanwhile.
+test("a session whose time is up is missing, even before its key is deleted", () =>
+  withSlowSyncs(async ({ clerk }) => {
+    const entry = async (key: string) => ({ ...(await clerk.entry(key)), remainingMs: 0 });
+    const { get, set } = sessionsOf({ ...clerk, entry });
+    await set("id", session("id"));
+    expect(await get("id")).toBeNull();
+  }));
+
 test("minRenewalMs skips a renewal that gains little, but no change", () =>
   withSlowSyncs(async ({ clerk, runtime }) => {
     const { set, compareAndSet } = sessionsOf(clerk, { minRenewalMs: 2000 });
