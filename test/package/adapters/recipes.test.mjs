@@ -53,6 +53,11 @@ test("Fastify's limiter keeps the common limit, and each route's own", async () 
   expect(retryAfter).toBeLessThanOrEqual(3601);
 });
 
+test("Fastify's limiter counts in a computed window, and keeps a manual limit apart from the common one", async () => {
+  const { apps } = await start("fastify-limit", "Rate limits in Fastify");
+  expect([await passing(apps, "/quota"), await passing(apps, "/"), await passing(apps, "/manual")]).toEqual([3, 5, 4]);
+});
+
 test("Better Auth gives one login for one link, and shares its sessions and rate limits", async () => {
   const { kv, apps } = await start("better-auth", "Sessions in Better Auth");
   const caller = { "x-forwarded-for": "127.0.0.1" };
