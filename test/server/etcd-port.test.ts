@@ -211,8 +211,9 @@ describe("a node's port for etcd's API", () => {
     writeFileSync(join(folder, "main.mjs"), program);
     const { stdout } = await promisify(execFile)(process.execPath, [join(folder, "main.mjs")]);
     const [without, withPort] = stdout.split("CLOSED");
-    for (const name of ["/esm/etcd-", "protobufjs", "NativeModule http2"]) {
-      expect([without!.includes(name), withPort!.includes(name)], name).toEqual([false, true]);
+    // The chunk of etcd/ is named "etcd-" and a hash. A chunk of server/, such as "etcd-file-", may begin alike.
+    for (const name of [/\/esm\/etcd-[\w-]{8}\.js/, /protobufjs/, /NativeModule http2/]) {
+      expect([name.test(without!), name.test(withPort!)], name.source).toEqual([false, true]);
     }
   });
 });
