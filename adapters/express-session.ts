@@ -54,6 +54,17 @@ export function sessionStore<Store extends object>(
   // The types of @fastify/session declare its class `Store` as an instance.
   expressSession: { readonly Store: (abstract new () => Store) | Store },
   clerk: Clerk | PromiseLike<Clerk>,
+  options?: SessionStoreOptions,
+): Store & OptionalMethods;
+/** The signature that `Parameters<typeof sessionStore>` sees, in which `Store` is a class. */
+export function sessionStore<Store extends object>(
+  expressSession: { readonly Store: abstract new () => Store },
+  clerk: Clerk | PromiseLike<Clerk>,
+  options?: SessionStoreOptions,
+): Store & OptionalMethods;
+export function sessionStore<Store extends object>(
+  expressSession: unknown,
+  clerk: Clerk | PromiseLike<Clerk>,
   options: SessionStoreOptions = {},
 ): Store & OptionalMethods {
   // A JavaScript caller may pass anything here.
@@ -163,14 +174,16 @@ export function sessionStore<Store extends object>(
 }
 
 /**
- * Returns whether a program's subclass has added a `compareAndSet`, which must stay. A class that also defines `get` is
- * a complete store, such as Fastify's memory store. Its `compareAndSet` works on data that `sessionStore` never uses.
+ * Returns whether a program's subclass has added a `compareAndSet`, which must stay. If the only class that defines one
+ * also defines `get`, it is a complete store, such as Fastify's memory store. Its `compareAndSet` works on data that
+ * `sessionStore` never uses.
  */
 function hasCustomCompareAndSet(store: object): boolean {
+  const owners: object[] = [];
   for (let owner: object | null = store; owner !== null; owner = Object.getPrototypeOf(owner) as object | null) {
-    if (Object.hasOwn(owner, "compareAndSet")) return !Object.hasOwn(owner, "get");
+    if (Object.hasOwn(owner, "compareAndSet")) owners.push(owner);
   }
-  return false;
+  return owners.length > 1 || owners.some((owner) => !Object.hasOwn(owner, "get"));
 }
 
 /**

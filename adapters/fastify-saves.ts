@@ -27,6 +27,8 @@ interface Save {
   readonly expectedGeneration: string;
   /** The session's JSON at the time of the call. */
   readonly text: string;
+  /** Whether the same request has an earlier save in flight, whose change this one may take back. */
+  readonly followsOwnSave: boolean;
 }
 
 export class FastifySaves {
@@ -35,6 +37,8 @@ export class FastifySaves {
   readonly #minRenewalMs: number;
   /** The newest save in flight that changes a session, by id. */
   readonly #newestChanges = new Map<string, Save>();
+  /** The last save in flight of each session object. Each request has an object of its own. */
+  readonly #lastSaves = new Map<StoredSession, Save>();
   #calls = 0;
 
   constructor(reads: SharedReads, defaultTtlMs: number, minRenewalMs: number) {
@@ -50,11 +54,14 @@ export class FastifySaves {
     expectedGeneration: string,
     session: StoredSession,
   ): Promise<void> {
-    const save = { sequence: ++this.#calls, id, expectedGeneration, text: JSON.stringify(session) };
+    const followsOwnSave = this.#lastSaves.has(session);
+    const save = { sequence: ++this.#calls, id, expectedGeneration, text: JSON.stringify(session), followsOwnSave };
+    this.#lastSaves.set(session, save);
     try {
       await keys.keepOpen((openKeys) => this.#run(openKeys, save));
     } finally {
       if (this.#newestChanges.get(id) === save) this.#newestChanges.delete(id);
+      if (this.#lastSaves.get(session) === save) this.#lastSaves.delete(session);
     }
   }
 
@@ -65,7 +72,7 @@ export class FastifySaves {
     let entry = await this.#read(keys, save);
 
     // Below cluster version 3 a read does not show the TTL, so the stored cookie must hold the new expiry.
-    const isRenewal = entry.remainingMs !== undefined && isUnchanged(entry, session);
+    const isRenewal = entry.remainingMs !== undefined && !save.followsOwnSave && isUnchanged(entry, session);
     if (isRenewal && this.#minRenewalMs > 0 && !needsRenewal(entry, leftMs, this.#minRenewalMs)) return;
     const isNewest = save.sequence > (this.#newestChanges.get(save.id)?.sequence ?? 0);
     if (!isRenewal && isNewest) this.#newestChanges.set(save.id, save);

@@ -81,6 +81,17 @@ test("a renewal does not undo a change that overtakes it", () =>
     expect((await get("id")).cart).toBe(1);
   }));
 
+test("a request can take back a change whose save it has not awaited", () =>
+  withSlowSyncs(async ({ clerk }) => {
+    const { get, set, compareAndSet } = sessionsOf(clerk);
+    await set("id", session("id", { user: "ada" }));
+    const own = session("id", { user: "admin" });
+    const unawaited = compareAndSet("id", "id", own);
+    own.user = "ada";
+    await Promise.all([unawaited, compareAndSet("id", "id", own)]);
+    expect((await get("id")).user).toBe("ada");
+  }));
+
 test("a regeneration is written although a change overtakes it", () =>
   withSlowSyncs(async ({ clerk }) => {
     const { get, set, compareAndSet } = sessionsOf(clerk);
@@ -209,9 +220,12 @@ describe("a subclass of a memory store", () => {
       expect(await sessionStore({ Store }, clerk, { prefix: "s/" }).userOf("id")).toBe("ada");
     }));
 
-  test("keeps its own compareAndSet", () =>
+  test("keeps its own compareAndSet, even beside its own get", () =>
     withSlowSyncs(async ({ clerk }) => {
       class Store extends MemoryStore {
+        get(_id, done) {
+          done(new Error("read by the subclass"));
+        }
         compareAndSet(id, _generation, saved, done) {
           this.set(id, { ...saved, by: "the subclass" }, done);
         }

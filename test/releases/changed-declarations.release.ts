@@ -10,7 +10,7 @@ import { changedDeclarations, mismatches, type SafeChange } from "./changed-decl
 /** The changes since the latest release that can break no program. A new release empties this list. */
 const SAFE_CHANGES: readonly SafeChange[] = [
   { name: "AuditLog", fingerprint: "66ca27f639ac", reason: "a method has gained an optional last parameter" },
-  { name: "sessionStore", fingerprint: "cd67f0258b8b", reason: "a parameter accepts more" },
+  { name: "sessionStore", fingerprint: "01e908de584a", reason: "an added overload accepts more" },
 ];
 
 test("every declaration that the latest release reaches is unchanged, or its change is listed as safe", () => {
