@@ -88,8 +88,10 @@ export class JobClock {
   #isEstablished = false;
   readonly #runtime: Runtime;
   readonly #listener: ClockListener;
-  /** The monotonic time from which a jump is no correction any more. */
-  readonly #trustedAt: number;
+  /** How long the job must go by a clock before a jump is no correction any more. */
+  readonly #trustMs: number;
+  /** The monotonic time at which the job began to go by this clock: at its start, or at the last correction. */
+  #begunAt: number;
   #wall: number;
   #filtered: number;
   /** The monotonic time at which the wall clock was last seen to match the filtered one. */
@@ -107,7 +109,8 @@ export class JobClock {
     this.suspendedMs = this.#readSuspended();
     this.#wall = this.#filtered = this.#readWall();
     this.#matchedAt = runtime.clock.now();
-    this.#trustedAt = this.#matchedAt + Math.max(periodMs, MIN_TRUST_MS);
+    this.#begunAt = this.#matchedAt;
+    this.#trustMs = Math.max(periodMs, MIN_TRUST_MS);
   }
 
   /** Whether a test controls the time. The job then keeps to the calendar that it began with, and never doubts it. */
@@ -181,12 +184,13 @@ export class JobClock {
   /** Whether the wall clock may not have been set since the boot. Only the real runtime knows the time of the boot. */
   get #mayBeUnset(): boolean {
     const uptimeMs = this.#runtime[Internal.uptimeMs]?.() ?? Infinity;
-    return uptimeMs < BOOT_MS && this.#matchedAt < this.#trustedAt;
+    return uptimeMs < BOOT_MS && this.#matchedAt - this.#begunAt < this.#trustMs;
   }
 
   /** Follows the wall clock, and forgets all that earlier polls have found out about the wrong one. */
   #followCorrection(jumpMs: number): void {
     this.#followWall();
+    this.#begunAt = this.#matchedAt;
     this.#overruled = undefined;
     this.#shiftMs = 0;
     this.isConfirmed = false;

@@ -206,6 +206,30 @@ describe("if the clock is set after the boot", () => {
       expect(s.periods).toEqual([1, 2, 3]);
     }));
 
+  test("a wrong step that is undone during the wait for other processes runs no period early", () =>
+    booted(async (s) => {
+      await (await s.join()).job.close();
+      const first = await s.join();
+      await s.pass(1.1);
+      first.wrongMs = DAY;
+      await s.pass(0.95);
+      first.wrongMs = 0;
+      await s.pass(2.1);
+      expect(s.periods).toEqual([1, 2, 3, 4]);
+    }));
+
+  test("a clock that is set in two steps is followed twice", () =>
+    booted(async (s) => {
+      const first = await s.join(-30 * DAY);
+      for (const wrongMs of [-BEHIND_MS, 0]) {
+        await s.pass(1.1);
+        first.wrongMs = wrongMs;
+      }
+      await s.pass(3);
+      expect(s.periods.slice(-3)).toEqual([3, 4, 5]);
+      expect(s.periods.length).toBeLessThan(10);
+    }));
+
   test("a majority still outvotes a process whose new time is wrong", () =>
     booted(async (s) => {
       const first = await s.join();
