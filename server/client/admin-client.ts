@@ -6,13 +6,14 @@ import { KvraftError, type Clock } from "../../runtime/index.js";
 import { nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { AdminReply } from "../protocol/admin.js";
-import type { NodeStatus, Sample } from "../protocol/status.js";
+import type { Sample } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { callAdmin, CONNECT_MS } from "./admin-call.js";
 import { deadlineOf, type Deadline } from "./deadline.js";
 import type { Discovery } from "./discovery.js";
 import type { Reachability } from "./reachability.js";
 import type { Router } from "./router.js";
+import { splitAmong } from "./split-warning.js";
 
 /** The pause before an admin call looks for a suitable node again. */
 export const RETRY_MS = 50;
@@ -63,24 +64,30 @@ export class AdminClient {
   }
 
   /** Returns a sample of each of these nodes: its status, or the reason why it gave none. */
-  sample(nodes: readonly NodeAddress[], deadline: Deadline): Promise<Sample[]> {
-    return Promise.all(
+  async sample(nodes: readonly NodeAddress[], deadline: Deadline): Promise<Sample[]> {
+    const samples = await Promise.all(
       nodes.map(async ({ id, host, port }): Promise<Sample> => {
         const address = `${host}:${port}`;
         try {
           const reply = await this.call(id, "Status", [], deadline);
-          return { id, address, status: this.#withSplit(accepted(reply).status), error: null };
+          return { id, address, status: accepted(reply).status, error: null };
         } catch (error) {
           return { id, address, status: null, error: (error as Error).message };
         }
       }),
     );
+    return this.#withSplit(samples);
   }
 
-  /** Adds a split that this client sees, because the node may not know of it. */
-  #withSplit(status: NodeStatus): NodeStatus {
-    const { sightings } = this.#discovery.split;
-    return sightings.length === 0 ? status : { ...status, split: [...(status.split ?? []), ...sightings] };
+  /** Adds a split that this client sees, because the nodes may not know of it. */
+  #withSplit(samples: Sample[]): Sample[] {
+    const { split, links } = this.#discovery;
+    const sightings = [...split.sightings, ...splitAmong(samples, links)];
+    if (sightings.length === 0) return samples;
+    return samples.map((sample) => {
+      if (sample.status === null) return sample;
+      return { ...sample, status: { ...sample.status, split: [...(sample.status.split ?? []), ...sightings] } };
+    });
   }
 
   /**

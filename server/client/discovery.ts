@@ -362,7 +362,7 @@ export class Discovery {
     for (const seed of this.seeds) this.#markIfGone(seed);
     // The steps above may have changed which links are trusted or retired, so judge the links again.
     this.#review();
-    this.split.review(this.links, this.home);
+    this.split.review(this.links, this.#fallbacks.links, this.home);
 
     this.#recheckLater();
     this.#polls.update(this.links);

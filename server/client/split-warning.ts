@@ -5,6 +5,7 @@ import { silentLogger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { isRestoreOf } from "../protocol/instance.js";
 import { describeSplit, SPLIT_ADVICE, type Sighting } from "../protocol/split.js";
+import type { Sample } from "../protocol/status.js";
 import type { Home } from "./home.js";
 import type { Link, LinkOptions } from "./link.js";
 
@@ -28,6 +29,22 @@ export function warnOfSplit(options: LinkOptions, message: string): void {
   }
 }
 
+/**
+ * Returns both sides if a member has given no status because a restored node runs at its address. Here an address that
+ * is not trusted counts too. If it only meant another machine to this client, the member would have answered through
+ * its peers.
+ */
+export function splitAmong(samples: readonly Sample[], links: readonly Link[]): Sighting[] {
+  const connected = links.filter(({ isReady, instanceId }) => isReady && instanceId !== undefined);
+  const answered = samples.filter(({ status }) => status !== null);
+  const silent = samples.filter(({ status }) => status === null);
+  const own = connected.filter((link) => link.isUsable && answered.some(({ id }) => id === link.nodeId));
+  const restored = connected
+    .filter(({ address: { host, port } }) => silent.some(({ address }) => address === `${host}:${port}`))
+    .filter((link) => own.some((old) => isRestoreOf(link, old)));
+  return restored.length === 0 ? [] : [...own, ...restored].map(sightingOf);
+}
+
 export class SplitWarning {
   /** The nodes of both sides that the client is connected to. It is empty unless they prove a split. */
   sightings: readonly Sighting[] = [];
@@ -40,9 +57,11 @@ export class SplitWarning {
     this.#warn = warn;
   }
 
-  /** Call it after `home` has reviewed these links. */
-  review(links: readonly Link[], home: Home): void {
-    const connected = links.filter((link) => link.isTrusted && link.isReady && link.instanceId !== undefined);
+  /** Call it after `home` has reviewed these links. A fallback counts, because it leads to a trusted address. */
+  review(links: readonly Link[], fallbacks: readonly Link[], home: Home): void {
+    const connected = links
+      .filter((link) => link.isTrusted || fallbacks.includes(link))
+      .filter((link) => link.isReady && link.instanceId !== undefined);
     const own = connected.filter(({ objection }) => objection === null);
     // The machine of a removed member may serve a copy by now. But an old node counts at any address, because a move to
     // the restored cluster retires the old addresses too.

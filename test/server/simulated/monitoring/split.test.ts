@@ -2,10 +2,11 @@
 
 // What clients, nodes and `kvraft status` say when nodes from before a restore run beside the restored ones.
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { findingsOf } from "../../../../server/monitoring/findings.js";
 import { checkReadiness } from "../../../../server/monitoring/readiness.js";
+import { SplitWatch } from "../../../../server/peers/split-watch.js";
 import { Diagnoser } from "../../../../tools/cli/cluster/status-report.js";
 import { collect } from "../../../harness/sim/restores.js";
 import { restoreStory, type RestorableNodes } from "../../../harness/sim/sharded-backups.js";
@@ -15,11 +16,11 @@ const SPLIT = "the cluster is split by a restore";
 const OLD = [1, 2, 3];
 
 /** Returns a client, and the warnings of a split that it logs. */
-function connect(nodes: RestorableNodes, ids: readonly number[]) {
+function connect(nodes: RestorableNodes, ids: readonly number[], options = {}) {
   const warnings: string[] = [];
   const nothing = () => {};
   const warn = (_: object, text: string) => void (text.includes(SPLIT) && warnings.push(text));
-  const client = nodes.connect(ids, { logger: { debug: nothing, info: nothing, warn, error: nothing } });
+  const client = nodes.connect(ids, { logger: { debug: nothing, info: nothing, warn, error: nothing }, ...options });
   return { client, warnings };
 }
 
@@ -132,6 +133,34 @@ describe("the lost majority returns", () => {
       const { findings } = await diagnosisOf(nodes, client);
       expect(findings[0].text).toContain(sides(nodes, [4], [2, 3]));
       expect([reporters(nodes), warnings.length]).toEqual([[], 1]);
+    }),
+  );
+
+  test.for([[[2, 3]], [[2]]])(
+    "status notices it through old nodes %j that report no split, as in 0.12.0",
+    ([returned]) =>
+      restoreStory(async (nodes) => {
+        const check = vi.spyOn(SplitWatch.prototype, "check").mockResolvedValue();
+        onTestFinished(() => check.mockRestore());
+        await loseAndRestore(nodes, [1]);
+        await bootOld(nodes, returned);
+        const { findings } = await diagnosisOf(nodes, nodes.connect(returned));
+        expect(findings[0].text).toContain(sides(nodes, [1], returned));
+        expect(findings.slice(1).flatMap(({ advice }) => advice ?? [])).toEqual([]);
+      })(),
+  );
+
+  test(
+    "a client notices a restored node that has another id than its address names",
+    restoreStory(async (nodes) => {
+      await loseAndRestore(nodes, [4]);
+      await bootOld(nodes, [2, 3]);
+      const { machines } = nodes;
+      const seeds = [{ ...machines.addressOf(4), id: 1 }, machines.addressOf(2), machines.addressOf(3)];
+      const { client, warnings } = connect(nodes, [], { nodes: seeds });
+      expect(await client.clerk.get("stock")).toBe("old");
+      await nodes.sleep(5000);
+      expect(warnings).toEqual([expect.stringContaining(sides(nodes, [4], [2, 3]))]);
     }),
   );
 
