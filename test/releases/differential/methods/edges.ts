@@ -62,6 +62,15 @@ const DEFAULTS: Methods = {
     await promisify(store.set.bind(store))(key, { cookie: {}, user: value });
     return await entriesIn(targets, "sessions/");
   }),
+  "sessions.compareAndSet without options": edge(async (targets, { key, value }) => {
+    const store = targets.load("kvraft/express-session").sessionStore({ Store: EventEmitter }, targets.clerk);
+    const set = promisify(store.set.bind(store));
+    const changed = { cookie: {}, user: value };
+    await set(key, { cookie: {} });
+    // Releases before 0.13.0 lack the method, which must leave the same entry as their `set`.
+    await (store.compareAndSet ? promisify(store.compareAndSet)(key, key, changed) : set(key, changed));
+    return await entriesIn(targets, "sessions/");
+  }),
   "limiter.increment without options": edge(async (targets, { key }) => {
     const limiter = new (targets.load("kvraft/express-rate-limit").RateLimitStore)(targets.clerk);
     limiter.init({ windowMs: HOUR_MS });
