@@ -1,12 +1,12 @@
-// A clean stop records where the log ends. Older releases must ignore that record, and it must not refuse what they
-// have written since.
+// A clean stop records where the log ends. Releases before 0.12.0 must ignore that record, and it must not refuse what
+// they have written since. Later ones must honour it.
 import { readdirSync, readFileSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
 import { RELEASES } from "../../tools/launcher/index.js";
-import { Build, current, RELEASE_0_3 } from "./build.js";
+import { Build, current, RELEASE_0_3, RELEASE_0_11 } from "./build.js";
 import { LIMIT, MixedCluster } from "./cluster.js";
 
 /** Lets one node of that build write a key, stops it cleanly, and returns the values of the given keys. */
@@ -47,6 +47,10 @@ test.each(SINCE_FORMAT_2)("$name and this build take turns on a store, also afte
   if (RELEASES.indexOf(release) >= RELEASES.indexOf(RELEASE_0_3)) await runOnce(cluster, held, "lost");
   cutAt(cluster, LONG_KEY);
   expect((await current.run("inspect", cluster.dataOf(1))).stdout).toMatch(/NOT USABLE.*at the last clean stop/);
+  if (RELEASES.indexOf(release) > RELEASES.indexOf(RELEASE_0_11)) {
+    await expect(runOnce(cluster, old, "fourth")).rejects.toThrow(/CORRUPT_LOG.*at the last clean stop/);
+    return;
+  }
   await runOnce(cluster, old, "fourth");
 
   const values = await runOnce(cluster, held, "fifth", ["first", "second", "third", "fourth", "lost"]);
