@@ -7,6 +7,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Transaction } from "../../../../kvraft/index.js";
 import { simulate } from "../../../../sim/index.js";
+import { SEED } from "../../../harness/runner/depth.js";
 import { oneServer } from "../../../harness/sim/distant-clerks.js";
 
 /** A write that commits after this many microtasks commits after any number. */
@@ -33,7 +34,7 @@ const ENDS = {
 
 /** Returns the most microtasks after which the branch's write commits, "never" or "always". */
 function lastCommitting(start, end, options): Promise<number | string> {
-  return simulate({ seed: 1 }, async (runtime) => {
+  return simulate({ seed: SEED }, async (runtime) => {
     const clerk = oneServer(runtime).clerk({ warn: () => {} });
     await clerk.put("stored", "1");
 
