@@ -26,12 +26,14 @@ function overdueMs({ config }: Leader): number {
   return Math.max(config.electionTimeoutMinMs / 2, 1.5 * config.heartbeatMs);
 }
 
-/** Whether so much is on its way to the follower that a needless copy would do harm. */
+/**
+ * Whether over `SMALL_BYTES` are in flight to the follower with no known loss, so that a resend could clog its link.
+ */
 export function awaitsLargeRequest(follower: Progress): boolean {
   return follower.inflightBytes > SMALL_BYTES && !follower.hasLost;
 }
 
-/** Whether the follower is alive, and has so much in flight that its link may be the cause of a delay. */
+/** Whether the follower still replies while a large request is in flight, so that a thin link may explain a delay. */
 function mayBeSlow(leader: Leader, follower: Progress): boolean {
   return awaitsLargeRequest(follower) && leader.now - follower.lastReplyAt < overdueMs(leader);
 }

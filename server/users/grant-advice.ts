@@ -66,7 +66,7 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
 /** Returns the remedy for a user that may write no key. */
 export const adviceForLease = (name: string): string => grant(name, ["--write", "PREFIX"]);
 
-/** What a user lacks: the rights to these keys or prefixes, the right to write any key, or the operator role. */
+/** The missing permission: rights to these keys or prefixes, the right to write any key, or the operator role. */
 export type Lack = Touched | "lease" | "operator";
 
 /** Returns the remedy for the log, or undefined if the user has all that is needed. */

@@ -21,7 +21,7 @@ export interface EarlyCopy {
 export interface CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
-  /** Whether so much is in flight that a thin link may need longer for it than the attempt's timeout. */
+  /** Whether a thin link may need longer than the attempt's timeout to send the bytes in flight. */
   readonly mayBeSlow: boolean;
   /** Stops waiting for the reply to the request in flight. */
   giveUp(): void;

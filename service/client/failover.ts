@@ -26,7 +26,7 @@ export abstract class Attempt extends Linked {
   /** The index of the server's endpoint. */
   abstract readonly target: number;
   abstract readonly isLongPoll: boolean;
-  /** @internal Whether so much is in flight that a thin link may need longer for it than the attempt's timeout. */
+  /** @internal Whether a thin link may need longer than the attempt's timeout to send the bytes in flight. */
   abstract readonly mayBeSlow: boolean;
   /** Abandons the attempt, so that the call is resent to the presumed leader. Does nothing if the attempt has ended. */
   abstract redirect(): void;

@@ -93,6 +93,14 @@ function run(seed: number, tell: Tell): Promise<string> {
 
 const story = async (tell: Tell): Promise<void> => void (await run(1, tell));
 
+/** Opens a bare socket to a new listener. `accepted` resolves to the server's end. */
+function connectRaw(client: Process, server: Process): { socket: Socket; accepted: Promise<Socket> } {
+  const listener = server.sockets.makeListener();
+  const accepted = new Promise<Socket>((resolve) => void listener.on("connection", resolve));
+  listener.listen({ host: "s0", port: PORT }, () => {});
+  return { socket: client.sockets.connect({ host: "s0", port: PORT }), accepted };
+}
+
 describe("the transport over simulated TCP", () => {
   test("replies to calls of any size, deterministically for a seed", { tags: "slow" }, async () => {
     const tell: Tell = async (_, end) => {
@@ -225,10 +233,7 @@ describe("a slow link", () => {
     simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
       const [server, client] = world.processes as [Process, Process];
-      const listener = server.sockets.makeListener();
-      const accepted = new Promise<Socket>((resolve) => void listener.on("connection", resolve));
-      listener.listen({ host: "s0", port: PORT }, () => {});
-      const socket = client.sockets.connect({ host: "s0", port: PORT });
+      const { socket, accepted } = connectRaw(client, server);
       const ignore = { onFrame() {}, onClose() {} };
       new Channel(socket, ignore, client, 1 << 24, true).watch(600_000, 1000);
       socket.pause();
@@ -263,10 +268,7 @@ describe("a slow link", () => {
     simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
       const [server, client] = world.processes as [Process, Process];
-      const listener = server.sockets.makeListener();
-      const accepted = new Promise<Socket>((resolve) => void listener.on("connection", resolve));
-      listener.listen({ host: "s0", port: PORT }, () => {});
-      const socket = client.sockets.connect({ host: "s0", port: PORT });
+      const { socket, accepted } = connectRaw(client, server);
       const reader = await accepted;
       reader.pause();
       const received: Uint8Array[] = [];

@@ -91,7 +91,7 @@ export class CertificateCluster extends SecuredCluster {
 /** A secret without TLS: a caller logs in with its password. */
 export class PasswordCluster extends SecuredCluster {
   readonly #secret = randomUUID();
-  /** What a caller needs besides its token. */
+  /** The TLS settings that a caller needs besides its token. */
   protected readonly trust: Identity = {};
 
   static async start(options: ClusterOptions = {}): Promise<PasswordCluster> {

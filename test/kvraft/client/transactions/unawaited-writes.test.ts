@@ -13,7 +13,7 @@ import { oneServer } from "../../../harness/sim/distant-clerks.js";
 /** A write that commits after this many microtasks commits after any number. */
 const MANY = 20;
 
-/** What the branch awaits first. Its further microtasks, and then its write, follow that. */
+/** The read with which the unawaited code begins. It then waits for some microtasks, and writes. */
 const STARTS = {
   nothing: () => undefined,
   "a get": (tx: Transaction) => tx.get("stored"),
