@@ -159,7 +159,7 @@ export const figure2Mutants: readonly Mutant[] = [
   {
     name: "idle-leader-is-silent",
     bug: "a leader sends nothing while it has no entries to send",
-    edits: [[LEADER, "if (!sent || (isResend && isAlive)) sendHeartbeat(state, progress);", ""]],
+    edits: [[LEADER, "if (!sent || isResendingToLiveFollower(state, progress)) sendHeartbeat(state, progress);", ""]],
   },
   {
     name: "start-returns-the-next-index",
