@@ -27,12 +27,12 @@ const withRemedy = (problem: string): string =>
   problem.includes("; ") ? problem : `${problem}; return plain data from apply()`;
 
 /** Encodes the results of commands, and remembers the reason for each result that could not be encoded. */
-export class LostResults {
+export class ResultEncoder {
   /** The reasons by session and sequence number, oldest first. */
   readonly #reasons = new Map<string, string>();
 
   /** Copies a command's result for its session's cache. Returns null, and notes why, if it cannot be encoded. */
-  toCached(session: number, seq: number, result: unknown): Result {
+  encode(session: number, seq: number, result: unknown): Result {
     try {
       return encodeForCache(result);
     } catch (error) {

@@ -1,4 +1,4 @@
-// The start of a service's snapshot. `Sessions` (server/sessions.ts) writes a snapshot as:
+// The start of a service's snapshot. server/snapshotter.ts writes a snapshot as:
 //
 // 1. one header chunk, `[...clusterTag, ...HeaderFields]`;
 // 2. `sessionChunkCount` chunks of client sessions;

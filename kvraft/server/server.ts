@@ -1,7 +1,7 @@
 // The key/value server: a replicated service (service/server/) whose state machine is `KvStore`. It is also the server
 // of lab 3 in MIT's course 6.824, whose API it follows.
 //
-//     Put, Append: RPC "Request" → handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
+//     Put, Append: RPC "Request" → handlers.ts → Raft → applyCh (rsm.ts) → dedup.ts → `KvStore.apply`
 //     Get:         RPC "Ask" → handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
 //
 // Only applied entries change the store, so all replicas agree. What depends on one server's clock or connections, such
