@@ -20,6 +20,11 @@ export const MAX_VALUE_BYTES = 256 << 20;
  */
 export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
 
+/** A write that is allowed returns a number. */
+export function isRefusal(result: number | Refusal): result is Refusal {
+  return typeof result !== "number";
+}
+
 /**
  * Checks a write against the limits, and returns null if it is allowed. `item` is the key's present item, if the key
  * exists, and `next` is what the write would store. A write that grows nothing is allowed even above the limits.

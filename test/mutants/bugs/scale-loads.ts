@@ -81,12 +81,12 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "catchingUp !== null && queries.some(readsKeys) && false",
   ]),
   expiring("keep-ttl-drops-it", "a put that should keep the TTL makes its key permanent", 100, [
-    "kvraft/store/writer.ts",
-    "keepsLease(op) ? item?.lease : 0",
-    "keepsLease(op) ? 0 : 0",
+    "kvraft/store/writes/key-commands.ts",
+    "keepsLease(op) ? (item?.lease ?? NO_LEASE) : NO_LEASE",
+    "keepsLease(op) ? NO_LEASE : NO_LEASE",
   ]),
   expiring("increment-restarts-the-ttl", "an increment with a TTL also gives it to an existing counter", 100, [
-    "kvraft/store/writer.ts",
+    "kvraft/store/writes/key-commands.ts",
     "item === undefined && ttlMs !== undefined",
     "ttlMs !== undefined",
   ]),
