@@ -19,7 +19,7 @@
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";
 import type { Granted, Leases } from "../store/leases/leases.js";
-import { ttlStartOf } from "../store/leases/ttl-clock.js";
+import { ttlStartOf } from "../store/leases/epoch.js";
 
 /** The wall clocks count as behind if they show this much less than the last stamp. */
 const BEHIND_MS = 1000;

@@ -1,5 +1,5 @@
-// One lease as the store holds it (`Granted`): its TTL, its owner and the sorted set of its keys. leases.ts has the
-// table of all leases. The keys are in an array while they are few, and otherwise in a B+tree.
+// One lease as the store holds it (`Granted`): its TTL, its owner and the sorted set of its keys. lease-table.ts holds
+// all leases. The keys are in an array while they are few, and otherwise in a B+tree.
 
 import type { Int64 } from "../../etcd-commands.js";
 import { fromByteString } from "../../keys.js";
@@ -7,14 +7,7 @@ import type { Item, Lookup } from "../items/items.js";
 import { KeyPointer } from "../key-pointers.js";
 import type { RecordFormat } from "../tree/records.js";
 import { SortedList } from "../tree/sorted-list.js";
-
-/**
- * A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts.
- */
-export interface Epoch {
-  /** When the group's TTLs began to run, on the lease clock, or a `Pending` placeholder if they have not begun. */
-  startMs: number;
-}
+import type { Epoch } from "./epoch.js";
 
 /**
  * A key in a lease's B+tree. When keys are deleted, the store must learn their highest version, so that it never reuses

@@ -1,4 +1,4 @@
-// The replicated clock of keys with a TTL. Unlike the lease clock (leases.ts), it also counts the time without a
+// The replicated clock of keys with a TTL. Unlike the lease clock (lease-clock.ts), it also counts the time without a
 // leader.
 //
 // A leader advances it by its monotonic clock, through the timestamps (*stamps*, kvraft/stamps.ts) on its checkpoint
@@ -16,32 +16,8 @@
 
 import { MAX_TTL_MS } from "../../commands.js";
 import type { ConfirmedTime, Stamp } from "../../stamps.js";
-import type { Epoch } from "./granted.js";
+import { decodeTtlStart, ttlEpochAt, type Epoch } from "./epoch.js";
 import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
-
-/**
- * An epoch is the start time that a group of leases shares. Its one number, `startMs`, also says which clock applies:
- *
- *   0 and above    a start on the lease clock
- *   -1 to -3       not started yet (`Pending` in leases.ts)
- *   -4 and below   a start on the TTL clock, stored as `ORIGIN - start`, so 100 becomes -104
- *
- * Release 0.2.0 has no TTL clock, but may receive these leases when a shard moves. It reads any negative start as a TTL
- * that has not begun.
- */
-const ORIGIN = -4;
-
-const decodeStart = (startMs: number): number => ORIGIN - startMs;
-
-/** Returns when an epoch began on the TTL clock, or undefined if it counts by the lease clock. */
-export function ttlStartOf({ startMs }: Epoch): number | undefined {
-  return startMs <= ORIGIN ? decodeStart(startMs) : undefined;
-}
-
-/** The inverse of `ttlStartOf`. */
-export function ttlEpochAt(clockMs: number): Epoch {
-  return { startMs: ORIGIN - clockMs };
-}
 
 const StampAt = { term: 0, confirmed: 3 } as const;
 
@@ -55,7 +31,7 @@ export class TtlClock {
   /** The number of leases that count by this clock. */
   leases = 0;
 
-  // The store calls `advance` at the start of each command. That updates the next two fields.
+  // The store calls `advance` at the start of each command. That resets `epoch`. A valid stamp sets both fields.
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
   epoch: Epoch | undefined;
   /** The wall-clock time minus the TTL clock in the last valid stamp, or Infinity if that is unknown. */
@@ -115,7 +91,7 @@ export class TtlClock {
 
   /** Records the deadline of a TTL that the current command sets, and returns its epoch. */
   start(ttlMs: number): Epoch | undefined {
-    if (this.epoch !== undefined) this.#deadlines?.add(decodeStart(this.epoch.startMs), ttlMs, this.#offsetMs);
+    if (this.epoch !== undefined) this.#deadlines?.add(decodeTtlStart(this.epoch), ttlMs, this.#offsetMs);
     return this.epoch;
   }
 

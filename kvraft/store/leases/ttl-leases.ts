@@ -17,7 +17,8 @@ import type { Leaf } from "../tree/leaf.js";
 import { PriorityList } from "../tree/priority-list.js";
 import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "../tree/records.js";
 import { checkedRecord, readPage } from "../tree/saved-pages.js";
-import { ttlEpochAt, ttlStartOf, type TtlClock } from "./ttl-clock.js";
+import { ttlEpochAt, ttlStartOf } from "./epoch.js";
+import type { TtlClock } from "./ttl-clock.js";
 
 /**
  * A lease as the tree stores it. The tree requires the field names `key`, `version` and `modified`, which have other

@@ -5,7 +5,7 @@ const FANOUT = "kvraft/store/watches/fanout.ts";
 const HISTORY = "kvraft/store/history/history.ts";
 const KEEPER = "kvraft/server/term-expiry.ts";
 const DEADLINES = "kvraft/server/deadlines.ts";
-const LEASES = "kvraft/store/leases/leases.ts";
+const LEASE_CLOCK = "kvraft/store/leases/lease-clock.ts";
 const WALL_CLOCKS = "service/server/wall-clocks.ts";
 
 /** Returns a maker of mutants that the sweep must find in this scenario, within `sweep` seeds. */
@@ -26,14 +26,14 @@ const watched = foundIn("watched");
 /** Bugs that show only with many TTLs, a long lock queue, or many watches of a long history. */
 export const scaleLoadMutants: readonly Mutant[] = [
   expiring("lease-clock-stands-still", "checkpoints do not advance the lease clock, so restarts prolong TTLs", 100, [
-    LEASES,
-    "this.clockMs = Math.max(this.clockMs, clockMs);",
+    LEASE_CLOCK,
+    "reading.clockMs = Math.max(reading.clockMs, clockMs);",
     "",
   ]),
   expiring("ttl-counts-from-an-old-checkpoint", "a new leader charges a TTL with time from before its put", 200, [
-    LEASES,
-    "for (const epoch of this.#closing) epoch.startMs = this.clockMs;",
-    "for (const epoch of this.#closing) epoch.startMs = Math.max(0, this.clockMs - 1000);",
+    LEASE_CLOCK,
+    "for (const epoch of this.#closing) epoch.startMs = reading.clockMs;",
+    "for (const epoch of this.#closing) epoch.startMs = Math.max(0, reading.clockMs - 1000);",
   ]),
   expiring("expiry-one-by-one", "a leader proposes an entry for each lease that is due", 100, [
     DEADLINES,
