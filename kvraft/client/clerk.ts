@@ -78,7 +78,7 @@ import { observe, type Holder } from "./locks/observe.js";
 import { list } from "./ranges/ranges.js";
 import { RenewedLeases } from "./leases/renewed-leases.js";
 import { scan } from "./ranges/scan.js";
-import type { Transaction } from "./transactions/transaction.js";
+import type { Transaction } from "./transactions/interfaces.js";
 import { runTransaction, type TransactionContext } from "./transactions/transactor.js";
 import type { ContentionStore } from "./transactions/wait-queues.js";
 import { fromJson, toJson } from "./json.js";

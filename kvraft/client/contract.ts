@@ -17,7 +17,7 @@ import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
 import type { Lease, LeaseOptions } from "./leases/lease.js";
 import type { HeldLock, Lock, LockOptions } from "./locks/lock.js";
 import type { Holder } from "./locks/observe.js";
-import type { Transaction } from "./transactions/transaction.js";
+import type { Transaction } from "./transactions/interfaces.js";
 import type { WatchOptions } from "./watches/watch.js";
 
 /**

@@ -1,5 +1,5 @@
 // Pages through the range of one `tx.list`, and builds the condition with which the commit checks what was read.
-// The attempt (transaction.ts) sends the requests.
+// snapshot-reads.ts sends the requests.
 //
 // A stored key is *hidden* if a range delete that the transaction has buffered covers it. Hidden keys are left out of
 // the result, but they are still in the store, so the condition counts them.

@@ -1,0 +1,68 @@
+// The two sides of a transaction: what the program's function gets, and what the Clerk provides (transactor.ts).
+
+import type { Runtime } from "../../../runtime/index.js";
+import type { Compacted, ListResult, Value } from "../../commands.js";
+import type { Entry } from "../../entry.js";
+import type { RangeOptions } from "../call-options.js";
+import type { Range } from "../ranges/ranges.js";
+import type { Lifetime } from "../values.js";
+import type { CommitHost } from "./commit.js";
+
+/**
+ * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
+ * transaction's own writes. Writes are buffered until the function returns, and then commit atomically.
+ * If it returns while reads are pending, the commit waits for them and for the writes that directly follow, unless the
+ * transaction has the option `endAtReturn`. Any later write throws.
+ *
+ * To add to a counter that many transactions change, call `incrementOnCommit(tx, key)`. To delete a range of keys, call
+ * `deleteRangeOnCommit(tx, prefix)`.
+ */
+export interface Transaction {
+  /** Returns the key's value, or `""` if the key does not exist. */
+  get(key: string): Promise<string>;
+  /** Returns the key's value parsed as JSON, or `null` if the key does not exist, like `Clerk.getJSON`. */
+  getJSON<T = unknown>(key: string): Promise<T | null>;
+  /**
+   * Returns the key's entry, or `null` if the key does not exist. After a `put` in this transaction the entry has the
+   * new value, but its version and revisions are still the stored ones (0 for a new key).
+   */
+  entry(key: string): Promise<Entry | null>;
+  /**
+   * Returns the keys that start with `prefix`, like `Clerk.list`. The transaction runs again if a key in the range that
+   * it read is inserted, changed or deleted before the commit. A transaction that also writes needs cluster version 2,
+   * and may list 128 ranges of any size.
+   */
+  list(prefix: string, options?: RangeOptions): Promise<{ entries: Entry[]; more: boolean }>;
+  /** Buffers a put. `ttlMs` needs cluster version 2, and `keepTtl` version 3. */
+  put(key: string, value: Value, options?: Lifetime): void;
+  /** Buffers a put of `JSON.stringify(value)`, like `Clerk.putJSON`. */
+  putJSON(key: string, value: unknown, options?: Lifetime): void;
+  /** Buffers a delete. */
+  delete(key: string): void;
+}
+
+/** The clerk operations that a transaction needs. */
+export interface TransactionHost extends CommitHost {
+  /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
+  readonly list: (range: Range, at: number) => Promise<ListResult | Compacted>;
+  /** Returns the id for the lease that implements a key's TTL. */
+  readonly newLease: () => number;
+  readonly runtime: Runtime;
+  /** The option `endAtReturn`: whether to commit without waiting for late reads. */
+  readonly endsAtReturn: boolean;
+  /**
+   * Warns of late reads. If they lead to a late write, the more specific `onLateWrite` warns instead. But this warning
+   * is given at once if the reads go on for long, or if the transaction times out or is aborted during them.
+   */
+  readonly onLateReads: () => void;
+  /** Called after a commit that includes a write which was made after the function had returned. */
+  readonly onLateWrite: (key: string) => void;
+  /**
+   * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
+   */
+  readonly onReadOnly: (revision: number) => void;
+  /** Waits until the next attempt may start. */
+  readonly beforeRetry: () => Promise<void>;
+  /** Aborts when the transaction times out or is cancelled. Undefined if it has neither a timeout nor a signal. */
+  readonly signal: AbortSignal | undefined;
+}

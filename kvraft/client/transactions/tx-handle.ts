@@ -1,0 +1,197 @@
+// The methods of the `tx` that a transaction's function receives. They check their arguments, and let the function read
+// its own writes: a write only goes into a buffer, and a read lays that buffer over what is stored.
+//
+// No method may gain or lose an `await`, because that would change which unawaited writes commit (late-work.ts).
+
+import { Internal, InvalidArgumentError } from "../../../runtime/index.js";
+import { INCREMENT_STEP, keepsLease, ListFlag, OpKind, PutAt, type Value } from "../../commands.js";
+import { entryOf, entryOfResult, type Entry } from "../../entry.js";
+import { checkSurplus, isArrayCallback } from "../../surplus-arguments.js";
+import { checkArguments, checkKey, checkValue, Known } from "../arguments.js";
+import type { DeleteBounds, RangeOptions } from "../call-options.js";
+import { textOf } from "../calls.js";
+import { fromJson, toJson } from "../json.js";
+import { spanToDelete, warnOfBounds } from "../ranges/bounds.js";
+import { rangeOf } from "../ranges/ranges.js";
+import { putOf, type Lifetime } from "../values.js";
+import type { Transaction, TransactionHost } from "./interfaces.js";
+import { delayOfBufferedRead, type LateWork } from "./late-work.js";
+import { afterPut, hiddenKeysPredicate, withWrites, writtenKeysIn } from "./own-writes.js";
+import { NO_LIMIT } from "./range-pager.js";
+import type { SnapshotReads } from "./snapshot-reads.js";
+import { isIncrement, valueAfter, type Write, type WriteBuffer } from "./write-buffer.js";
+
+type Increment = readonly [key: string, by: number, atLeast: number | null, atMost: number | null];
+
+export class TxHandle implements Transaction {
+  readonly #host: TransactionHost;
+  readonly #reads: SnapshotReads;
+  readonly #writes: WriteBuffer;
+  readonly #lateWork: LateWork;
+
+  constructor(host: TransactionHost, reads: SnapshotReads, writes: WriteBuffer, lateWork: LateWork) {
+    this.#host = host;
+    this.#reads = reads;
+    this.#writes = writes;
+    this.#lateWork = lateWork;
+
+    // The methods are bound, so that `keys.map(tx.get)` and `const { put } = tx` work.
+    this.get = this.get.bind(this);
+    this.getJSON = this.getJSON.bind(this);
+    this.entry = this.entry.bind(this);
+    this.list = this.list.bind(this);
+    this.put = this.put.bind(this);
+    this.putJSON = this.putJSON.bind(this);
+    this.delete = this.delete.bind(this);
+  }
+
+  #checkKeyAndOpen(key: string): void {
+    checkKey(key);
+    if (!this.#lateWork.isClosed) return;
+    throw new InvalidArgumentError("this transaction has ended; its function must await all that it does with `tx`");
+  }
+
+  // ---- reads --------------------------------------------------------------------------------------------------------
+
+  async get(key: string, ...surplus: unknown[]): Promise<string> {
+    checkOnlyKey("tx.get", key, surplus);
+    const value = this.#isBuffered(key) ? await this.#readBuffered(key) : (await this.entry(key))?.value;
+    return value === undefined ? "" : textOf("get", key, value);
+  }
+
+  async getJSON<T>(key: string, ...surplus: unknown[]): Promise<T | null> {
+    checkOnlyKey("tx.getJSON", key, surplus);
+    const value = this.#isBuffered(key) ? await this.#readBuffered(key) : (await this.entry(key))?.value;
+    return value === undefined ? null : (fromJson("tx.getJSON", key, value) as T);
+  }
+
+  /** Whether the key's last write is a put or a delete, so that its value needs no read. */
+  #isBuffered(key: string): boolean {
+    const last = this.#writes.lastOf(key);
+    return last !== undefined && !isIncrement(last);
+  }
+
+  /** Returns the value of a key's buffered put, or undefined for a delete. */
+  async #readBuffered(key: string): Promise<Value | undefined> {
+    this.#checkKeyAndOpen(key);
+    const written = this.#writes.deciding(key);
+
+    this.#lateWork.beginRead();
+    await delayOfBufferedRead();
+    this.#lateWork.endRead();
+    return valueAfter(written, /* stored */ undefined);
+  }
+
+  /** This reads the store even for a buffered key, because an entry has the stored version and revisions. */
+  async entry(key: string, ...surplus: unknown[]): Promise<Entry | null> {
+    checkOnlyKey("tx.entry", key, surplus);
+    this.#checkKeyAndOpen(key);
+    // The result includes the writes that are buffered now, but not those that are made during the read.
+    const written = this.#writes.deciding(key);
+
+    const found = await this.#reads.readKey(key);
+    const [_revision, row] = found;
+    this.#reads.dependOnKey(key, row);
+    if (written.length === 0) return entryOfResult(found);
+
+    const stored = entryOf(row);
+    const value = valueAfter(written, stored?.value);
+    return value === undefined ? null : afterPut(key, value, stored);
+  }
+
+  async list(
+    prefix: string,
+    options: RangeOptions = {},
+    ...surplus: unknown[]
+  ): Promise<{ entries: Entry[]; more: boolean }> {
+    this.#checkKeyAndOpen(prefix);
+    checkArguments("tx.list", options, Known.listStep, surplus);
+    const range = rangeOf(prefix, options);
+    const { span, limit, keysOnly } = range;
+    // Of the flags of a list, a transaction supports only `reverse`.
+    const flags = range.flags & ListFlag.reverse;
+    const isReverse = flags === ListFlag.reverse;
+    warnOfBounds(this.#host.runtime, "tx.list", prefix, options);
+
+    // As in `entry`, writes that are made during the read do not show.
+    const written = writtenKeysIn(this.#writes, span);
+    const isHidden = hiddenKeysPredicate(this.#writes, written);
+
+    // Each buffered write may delete one of the stored keys, and one further key decides `more`.
+    const storedLimit = limit === NO_LIMIT ? NO_LIMIT : limit + written.length + 1;
+    const rows = await this.#reads.readRange({ span, limit: storedLimit, keysOnly, flags }, isHidden);
+
+    let entries = rows.map((row) => entryOf(row));
+    if (written.length > 0) {
+      entries = withWrites(entries, written, keysOnly);
+      if (isReverse) entries.reverse();
+    }
+    const more = limit !== NO_LIMIT && entries.length > limit;
+    return { entries: more ? entries.slice(0, limit) : entries, more };
+  }
+
+  // ---- writes -------------------------------------------------------------------------------------------------------
+
+  put(key: string, value: Value, options?: Lifetime, ...surplus: unknown[]): void {
+    this.#checkKeyAndOpen(key);
+    checkValue(value);
+    checkArguments("tx.put", options, Known.putStep, surplus);
+    const op = putOf(key, value, options, this.#host.newLease);
+
+    // With `keepTtl`, a put that replaces a buffered write must keep the lifetime that this write gave the key, and not
+    // the stored one.
+    const replaced = keepsLease(op) && this.#isBuffered(key) ? this.#writes.lastOf(key) : undefined;
+    const lifetime = lifetimeFieldsOf(replaced ?? op);
+    this.#write(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
+  }
+
+  putJSON(key: string, value: unknown, options?: Lifetime, ...surplus: unknown[]): void {
+    checkArguments("tx.putJSON", options, Known.putStep, surplus);
+    this.put(key, toJson("tx.putJSON", value, this.#host.runtime), options);
+  }
+
+  delete(key: string, ...surplus: unknown[]): void {
+    checkOnlyKey("tx.delete", key, surplus);
+    this.#checkKeyAndOpen(key);
+    this.#write(key, [OpKind.delete, key]);
+  }
+
+  // on-commit.ts calls the next two methods, possibly from another copy of the package, and states their protocol.
+  // `#writes in this` is false if `this` is not a real `tx`, but a proxy or another wrapper.
+
+  [Internal.bufferIncrement](increment: Increment, ttlMs: number | undefined): boolean {
+    if (!(#writes in this)) return false;
+    const [key] = increment;
+    this.#checkKeyAndOpen(key);
+    const lifetime: [lease?: number, ttlMs?: number] = ttlMs === undefined ? [] : [this.#host.newLease(), ttlMs];
+    this.#write(key, [INCREMENT_STEP, ...increment, ...lifetime]);
+    return true;
+  }
+
+  [Internal.bufferRangeDelete](prefix: string, bounds: DeleteBounds): boolean {
+    if (!(#writes in this)) return false;
+    this.#checkKeyAndOpen(prefix);
+    const span = spanToDelete(this.#host.runtime, "deleteRangeOnCommit", prefix, bounds);
+    this.#write(prefix, [OpKind.deleteRange, ...span]);
+    return true;
+  }
+
+  /** Buffers a write, and makes the Clerk's later calls on its key or prefix wait for this transaction. */
+  #write(key: string, write: Write): void {
+    this.#lateWork.noteWrite(key);
+    this.#writes.add(write);
+    this.#host.order.trackWrite(key, write);
+  }
+}
+
+/** Returns the fields with which a put's command ends. A delete has none, which stands for a permanent key. */
+function lifetimeFieldsOf(putOrDelete: Write): [lease?: number, ttlMs?: number] {
+  return putOrDelete.slice(PutAt.lease) as [lease?: number, ttlMs?: number];
+}
+
+/** Throws if a method that takes only a key got more arguments. Those that `keys.map(tx.get)` passes are allowed. */
+function checkOnlyKey(call: string, key: string, surplus: readonly unknown[]): void {
+  if (surplus.length === 0) return;
+  const [index, array] = surplus;
+  if (!isArrayCallback(key, index, array)) checkSurplus(call, surplus);
+}
