@@ -1,6 +1,6 @@
 // A table of the store's commands (commands.ts), from which validation, permissions and version checks read. A row has
-// all facts about one kind of command, apart from its effect (store/writer.ts). A new kind does not compile without its
-// row.
+// all facts about one kind of command, apart from its effect (store/writer.ts and store/writes/). A new kind does not
+// compile without its row.
 //
 // A command is a tuple that begins with its kind. `SINCE` maps a feature to the cluster version that introduced it.
 //

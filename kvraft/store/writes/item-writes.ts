@@ -1,7 +1,7 @@
 // The changes that all commands are made of: put, append and delete of an *item*, which is a key with its value.
 //
-// Each one checks the store's limits first, then records the old item in the undo log, and only then changes the
-// keyspace. So a refused put or append has changed nothing. The caller has already looked the key up, and passes
+// A put or an append checks the store's limits first, then records the old item in the undo log, and only then changes
+// the keyspace. So if it is refused, it has changed nothing. The caller has already looked the key up, and passes
 // `item`.
 //
 // A key's *version* rises by one with each write. A new key starts above the version of every key that was ever

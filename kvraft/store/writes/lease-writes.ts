@@ -3,7 +3,7 @@
 // - A *shared* lease is granted by a command of its own, and any number of puts may then name its id.
 // - A *dedicated* lease (`isOwn`) gives one key its TTL. The put creates it, and it ends with its key.
 //
-// The client chooses the id in both cases. A lease never ends by a replica's own clock: the leader logs its expiry.
+// The command brings the id in both cases. A lease never ends by a replica's own clock: the leader logs its expiry.
 
 import { mustPause, type Steps } from "../../../runtime/index.js";
 import { Refused, type Refusal } from "../../commands.js";

@@ -1,12 +1,13 @@
 // The store's revision, and the changes that the current command has made to reach it.
 //
 // The *revision* counts the commands that have changed a key. A command's first change opens the next revision, and all
-// its changes share that number. Before each change, the key's previous state goes into the *undo log*:
+// its changes share that number. With each change, the key's previous state goes into the *undo log*:
 //
 //     no changes --- record ---> open, at number + 1 --- end -------> the undo log joins the history
 //                                                    --- roll back -> the keys and the number are as they were
 //
-// So a command that changes nothing, or is refused, uses up no revision.
+// So a command that changes nothing, or is refused, uses up no revision. Only an expiry makes several, one for
+// each lease that has keys.
 
 import type { Steps } from "../../../runtime/index.js";
 import { pastOf, WHOLE_VALUE } from "../history/change-log.js";
