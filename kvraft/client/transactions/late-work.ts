@@ -39,10 +39,14 @@ function afterMicrotasks({ clock }: Runtime): Promise<void> {
   return realClockOf(clock).sleep(0);
 }
 
-type Conflicts = { readonly hasConflict: boolean };
+interface OpenAttempt {
+  readonly hasConflict: boolean;
+  end(): void;
+}
 
 export class LateWork {
   readonly #host: TransactionHost;
+  readonly #attempt: OpenAttempt;
   /** How far the function has come. It only moves on, from left to right. */
   #phase: "running" | "returned" | "leftReadsPending" = "running";
   /** This is no phase, because a timeout can close the attempt in any phase, while the function goes on. */
@@ -51,12 +55,13 @@ export class LateWork {
   #onReadsEnded: (() => void) | undefined;
   #firstLateKey: string | undefined;
 
-  constructor(host: TransactionHost) {
+  constructor(host: TransactionHost, attempt: OpenAttempt) {
     this.#host = host;
+    this.#attempt = attempt;
   }
 
-  /** If `body` throws, this waits for nothing, and leaves the closing to the caller. */
-  async run<T>(body: () => T | Promise<T>, reads: Conflicts): Promise<T> {
+  /** If `body` throws, this waits for nothing, and leaves it to the caller to end the attempt. */
+  async run<T>(body: () => T | Promise<T>): Promise<T> {
     const result = await body();
     this.#phase = "returned";
 
@@ -64,13 +69,13 @@ export class LateWork {
       // A branch may be between a read's result and its next use of `tx`, so it gets a few microtasks. Once a read is
       // pending, the longer wait takes over.
       for (let i = 0; i < GRACE_MICROTASKS && this.#pendingReads === 0; i++) await RESOLVED;
-      if (this.#pendingReads > 0) await this.#awaitLateReads(reads);
+      if (this.#pendingReads > 0) await this.#awaitLateReads();
     }
-    this.close();
+    this.#attempt.end();
     return result;
   }
 
-  async #awaitLateReads(reads: Conflicts): Promise<void> {
+  async #awaitLateReads(): Promise<void> {
     this.#phase = "leftReadsPending";
     const { signal, onLateReads: warn } = this.#host;
 
@@ -85,7 +90,7 @@ export class LateWork {
     release?.();
 
     // After a late write, the commit gives a warning of its own. After a conflict, the function runs again anyway.
-    if (this.#firstLateKey === undefined && !reads.hasConflict) warn();
+    if (this.#firstLateKey === undefined && !this.#attempt.hasConflict) warn();
   }
 
   /** Once the attempt is closed, every use of its `tx` throws. */

@@ -15,8 +15,8 @@ import { checkSurplus } from "../../surplus-arguments.js";
 import { BOUNDS } from "../arguments.js";
 import type { DeleteBounds } from "../call-options.js";
 import { checkTtl } from "../leases/lease.js";
+import type { Attempt } from "./attempt.js";
 import type { Transaction } from "./interfaces.js";
-import type { TxHandle } from "./tx-handle.js";
 
 /** Options of `incrementOnCommit`. */
 export interface IncrementOnCommitOptions {
@@ -129,8 +129,8 @@ function notATransaction(call: string): Error {
  * The hidden methods are looked up on the prototype, so that a wrapper of `tx` is always refused. If they were read
  * from `tx` itself, a proxy could supply a method of its own, or bind ours to the real `tx`, and so go unnoticed.
  */
-function prototypeOf(tx: unknown): Partial<TxHandle> | null {
-  return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<TxHandle> | null) : null;
+function prototypeOf(tx: unknown): Partial<Attempt> | null {
+  return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;
 }
 
 /**

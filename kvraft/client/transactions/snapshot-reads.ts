@@ -3,6 +3,8 @@
 //
 // Each read leaves a *condition* under which its result still holds. The commit sends these, and the store checks them.
 // If a read cannot see the revision at all, that is a *conflict*, and the function must run again.
+//
+// No method may gain or lose an `await`, because that would change which unawaited writes commit (late-work.ts).
 
 import { KeyMap } from "../../../runtime/index.js";
 import { RangeConditionAt } from "../../commands.js";
@@ -19,17 +21,17 @@ type Found = EntryResult | ListResult;
 const LATEST_REVISION = 0;
 
 export class SnapshotReads {
-  /** It stays true even if the function catches the error of the read. */
-  hasConflict = false;
   /** For each key that was read, the condition under which it is unchanged. */
   readonly keyConditions = new KeyMap<Condition>();
   readonly #rangeConditions = new KeyMap<RangeCondition>();
   #revision: number | undefined;
   readonly #host: TransactionHost;
+  readonly #attempt: { hasConflict: boolean };
   readonly #lateWork: LateWork;
 
-  constructor(host: TransactionHost, lateWork: LateWork) {
+  constructor(host: TransactionHost, attempt: { hasConflict: boolean }, lateWork: LateWork) {
     this.#host = host;
+    this.#attempt = attempt;
     this.#lateWork = lateWork;
   }
 
@@ -106,7 +108,7 @@ export class SnapshotReads {
    * a conflict or a timeout that is needless, because the transaction itself deals with the cause.
    */
   #isAbandoned(): boolean {
-    return this.#lateWork.hasLateReads && (this.hasConflict || this.#host.signal?.aborted === true);
+    return this.#lateWork.hasLateReads && (this.#attempt.hasConflict || this.#host.signal?.aborted === true);
   }
 
   #unlessCompacted<T extends Found>(result: T | Compacted): T {
@@ -115,7 +117,7 @@ export class SnapshotReads {
   }
 
   #conflict(why: string): Error {
-    this.hasConflict = true;
+    this.#attempt.hasConflict = true;
     return new Error(`${why}, so the transaction runs again`);
   }
 }

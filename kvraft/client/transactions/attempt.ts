@@ -1,5 +1,6 @@
-// The methods of the `tx` that a transaction's function receives. They check their arguments, and let the function read
-// its own writes: a write only goes into a buffer, and a read lays that buffer over what is stored.
+// One run of a transaction's function, which is also the `tx` that the function receives. Its methods check their
+// arguments, and let the function read its own writes: a write only goes into a buffer, and a read lays that buffer
+// over what is stored.
 //
 // No method may gain or lose an `await`, because that would change which unawaited writes commit (late-work.ts).
 
@@ -14,26 +15,32 @@ import { fromJson, toJson } from "../json.js";
 import { spanToDelete, warnOfBounds } from "../ranges/bounds.js";
 import { rangeOf } from "../ranges/ranges.js";
 import { putOf, type Lifetime } from "../values.js";
+import { commit } from "./commit.js";
 import type { Transaction, TransactionHost } from "./interfaces.js";
-import { delayOfBufferedRead, type LateWork } from "./late-work.js";
+import { delayOfBufferedRead, LateWork } from "./late-work.js";
 import { afterPut, hiddenKeysPredicate, withWrites, writtenKeysIn } from "./own-writes.js";
 import { NO_LIMIT } from "./range-pager.js";
-import type { SnapshotReads } from "./snapshot-reads.js";
-import { isIncrement, valueAfter, type Write, type WriteBuffer } from "./write-buffer.js";
+import { SnapshotReads } from "./snapshot-reads.js";
+import { isIncrement, valueAfter, WriteBuffer, type Write } from "./write-buffer.js";
 
 type Increment = readonly [key: string, by: number, atLeast: number | null, atMost: number | null];
 
-export class TxHandle implements Transaction {
+/**
+ * A program can reach every public member, also through a proxy, a spread or the direct prototype. So the undocumented
+ * ones must stay as they are too, and no method can move to a base class.
+ */
+export class Attempt implements Transaction {
+  /** Whether a read could not see this attempt's revision. It stays true even if the function catches the error. */
+  hasConflict = false;
   readonly #host: TransactionHost;
-  readonly #reads: SnapshotReads;
-  readonly #writes: WriteBuffer;
   readonly #lateWork: LateWork;
+  readonly #reads: SnapshotReads;
+  readonly #writes = new WriteBuffer();
 
-  constructor(host: TransactionHost, reads: SnapshotReads, writes: WriteBuffer, lateWork: LateWork) {
+  constructor(host: TransactionHost) {
     this.#host = host;
-    this.#reads = reads;
-    this.#writes = writes;
-    this.#lateWork = lateWork;
+    this.#lateWork = new LateWork(host, this);
+    this.#reads = new SnapshotReads(host, this, this.#lateWork);
 
     // The methods are bound, so that `keys.map(tx.get)` and `const { put } = tx` work.
     this.get = this.get.bind(this);
@@ -43,6 +50,31 @@ export class TxHandle implements Transaction {
     this.put = this.put.bind(this);
     this.putJSON = this.putJSON.bind(this);
     this.delete = this.delete.bind(this);
+  }
+
+  /** Runs the function, and ends the attempt. So each write is either part of the commit, or throws. */
+  run<T>(body: (tx: Transaction) => T | Promise<T>): Promise<T> {
+    return this.#lateWork.run(() => body(this));
+  }
+
+  /** Returns false if the transaction must run again. */
+  async commit(): Promise<boolean> {
+    const reads = this.#reads;
+    const writes = this.#writes.all;
+    // A read-only transaction needs no commit, because all its reads saw one revision.
+    if (writes.length === 0) {
+      this.#host.onReadOnly(reads.revision ?? 0);
+      return true;
+    }
+
+    const isCommitted = await commit(this.#host, reads.keyConditions, reads.rangeConditions(), writes);
+    if (isCommitted) this.#lateWork.warnOfLateWrite();
+    return isCommitted;
+  }
+
+  /** Makes all further reads and writes of this attempt throw. */
+  end(): void {
+    this.#lateWork.close();
   }
 
   #checkKeyAndOpen(key: string): void {
@@ -157,7 +189,7 @@ export class TxHandle implements Transaction {
   }
 
   // on-commit.ts calls the next two methods, possibly from another copy of the package, and states their protocol.
-  // `#writes in this` is false if `this` is not a real `tx`, but a proxy or another wrapper.
+  // `#writes in this` is false if `this` is not a real `Attempt`, but a proxy or another wrapper.
 
   [Internal.bufferIncrement](increment: Increment, ttlMs: number | undefined): boolean {
     if (!(#writes in this)) return false;
