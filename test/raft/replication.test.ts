@@ -242,13 +242,18 @@ test("an append that overtook another one is sent again, even if its refusal arr
   expect(cluster.commitIndex(0)).toBe(last);
 });
 
-test("late refusals of large appends that were sent again already cause no further copies", () => {
-  const cluster = serving({ lossyNetwork: false }, 2);
+// A probe that holds the large entry waits for its own reply. After a smaller probe, the leader is pipelining again.
+test.each([
+  ["probe", 1 << 20],
+  ["replicate", 1000],
+])("in state %s, late refusals of large appends that were resent cause no further copies", (state, maxAppendBytes) => {
+  const cluster = serving({ lossyNetwork: false, maxAppendBytes }, 2);
   for (const command of ["a", "b", "c"]) cluster.propose(0, command);
   const last = cluster.propose(0, "d".repeat(100_000));
   for (const packet of cluster.take({ to: 1 }).toReversed()) cluster.arrive(packet);
   const [d, c, b, a] = cluster.take({ to: 0 });
   for (const answer of [b, a]) cluster.arrive(answer!);
+  expect(progress(cluster, 1).state).toBe(state);
   cluster.sent.length = 0;
   for (const refusal of [c, d]) cluster.arrive(refusal!);
   expect(cluster.sent).toEqual([]);
