@@ -51,6 +51,27 @@ test("a pipe gets vitest's own report, and the course's lines in the order of th
   expect(output).toMatch(/^ ✓ test\/2a.test.ts \(\d+ tests\)/m);
 });
 
+test("in a pipe, Raft's lines come first although the file of Paxos ends first", () => {
+  const label = "3A";
+  const directory = scratch();
+  const from = (path: string): string => `from ${JSON.stringify(join(ROOT, path))};`;
+  const fileOf = (engine: string, padding: string): string => `
+    import { ${engine} } ${from("tools/labs/subjects.js")}
+    import { Suite } ${from("tools/labs/test.js")}
+    import { runSuite } ${from("test/harness/runner/runner.js")}
+    const suite = new Suite("${label}");
+    suite.test("nothing (${label})", async () => {});
+    runSuite(suite, [${engine}]);${padding}`;
+  mkdirSync(join(directory, "test"));
+  writeFileSync(join(directory, "test/3a.test.ts"), fileOf("RAFT", ""));
+  // vitest begins with the largest file.
+  writeFileSync(join(directory, "test/3a-paxos.test.ts"), fileOf("PAXOS", "\n".repeat(1000)));
+
+  const output = outputOf([], "-t", label, "--dir", directory);
+  expect(output).toMatch(/✓.*3a-paxos\.test\.ts.*✓.*3a\.test\.ts/s);
+  expect([...output.matchAll(/^(Raft|Paxos) +seconds/gm)].map(([, engine]) => engine)).toEqual(["Raft", "Paxos"]);
+});
+
 /** If the titles below had the label literally, `-t 2A` would load this file. */
 const LABEL = "2A";
 const OWN_TESTS = `

@@ -79,12 +79,12 @@ test.each(["2A/2B", "2A|2B", "2a,2b"])("-t %s loads both labs", (pattern) => {
   expect(include).not.toContain("test/2c.test.ts");
 });
 
-test("a list of labels runs those labs, and each prints one block", { tags: "slow" }, () => {
+test("a list of labels runs those labs, and prints one block for each lab and engine", { tags: "slow" }, () => {
   const args = [join(ROOT, "node_modules/vitest/vitest.mjs"), "run", "-t", "2A/2B", "--maxWorkers", "2"];
   const env = { ...process.env, LAB_SEEDS: undefined };
   const output = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8", env });
-  const labels = [...output.matchAll(/^Test: .*\((2[AB])/gm)].map(([, label]) => label);
-  expect(labels.filter((label, i) => label !== labels[i - 1]).toSorted()).toEqual(["2A", "2B"]);
+  const labels = [...output.matchAll(/^Test: .*\((2[AB](, Paxos)?)/gm)].map(([, label]) => label);
+  expect(labels.filter((label, i) => label !== labels[i - 1])).toEqual(["2A", "2B", "2A, Paxos", "2B, Paxos"]);
 });
 
 test("a lab does not wait for the build", () => {

@@ -1,6 +1,6 @@
-// The reporter of `vitest -t LABEL` in a terminal. vitest's default reporter lists the passed tests again after the
-// course's lines, which pushes those off the screen. Here the workers hand the lines to the reporter, which prints them
-// right above the totals.
+// The reporter of `vitest -t LABEL`. Files end in any order, so the workers hand the course's lines to the reporter,
+// which prints them in order, right above the totals. In a terminal it does not list the passed tests again, as
+// vitest's default reporter would, because that pushes the course's lines off the screen.
 
 import type { SerializedError } from "vitest";
 import {
@@ -33,7 +33,7 @@ declare module "vitest" {
 export function reportersOf(args: readonly string[]): LabReporter[] {
   const { options } = parseCLI(["vitest", ...args], { allowUnknownOptions: true });
   const isLab = labelsOf(options.testNamePattern?.toString() ?? "").length > 0;
-  return isLab && process.stdout.isTTY ? [new LabReporter()] : [];
+  return isLab ? [new LabReporter()] : [];
 }
 
 class LabReporter extends DefaultReporter {
@@ -43,7 +43,7 @@ class LabReporter extends DefaultReporter {
   }
 
   protected override printTestCase(moduleState: TestModuleState, test: TestCase): void {
-    if (passedLabOf(test) === undefined) super.printTestCase(moduleState, test);
+    if (!process.stdout.isTTY || passedLabOf(test) === undefined) super.printTestCase(moduleState, test);
   }
 
   override onTestRunEnd(
@@ -55,7 +55,7 @@ class LabReporter extends DefaultReporter {
       .toSorted((a, b) => a.moduleId.localeCompare(b.moduleId))
       .flatMap((module) => [...module.children.allTests()])
       .flatMap((test) => passedLabOf(test) ?? []);
-    // The course is about Raft, so its lines come first, as they do in a pipe.
+    // The course is about Raft, so its lines come first.
     const ordered = [...passed.filter(({ isRaft }) => isRaft), ...passed.filter(({ isRaft }) => !isRaft)];
     for (const line of ordered.flatMap(({ lines }) => lines)) this.log(line);
     super.onTestRunEnd(modules, errors, reason);
