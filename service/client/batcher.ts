@@ -51,7 +51,6 @@ export abstract class Batcher implements CallQueue {
   readonly requestKind: RequestKind = "query";
 
   readonly #backlog = new Backlog();
-  /** The current request, or undefined if there is none. */
   #request: Request | undefined;
   readonly #sender: RpcSender;
   readonly #retryLoop: RetryLoop;
@@ -101,7 +100,7 @@ export abstract class Batcher implements CallQueue {
     return [];
   }
 
-  /** @internal Whether there is a current request. */
+  /** @internal */
   get hasRequest(): boolean {
     return this.#request !== undefined;
   }

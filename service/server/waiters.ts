@@ -24,7 +24,6 @@ interface WaitersOptions {
   readonly maxBytes: number;
   /** Returns the server's current term, and whether it leads. */
   readonly getState: ReplicatedLog["getState"];
-  /** Whether the state machine has failed. */
   readonly hasFailed: () => boolean;
 }
 
