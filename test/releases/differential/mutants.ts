@@ -14,7 +14,7 @@ function mutant(suite: Suite, from: Damage["from"], to: string): Mutant {
 }
 
 /** The bundler may give `unchanged` a suffix. */
-const RECORDED_READ = /this\.#readSet\.set\(key, unchanged[$\d]*\(key, row\)\)/g;
+const RECORDED_READ = /this\.keyConditions\.set\(key, unchanged[$\d]*\(key, row\)\)/g;
 
 export const MUTANTS: Readonly<Record<string, Mutant>> = {
   "a cancelled write is never maybeApplied": mutant(
