@@ -7,7 +7,7 @@ import { BadMessageError, type ReplicatedLog } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { decode, encode, KvraftError, type Runtime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
-import { cases, SEED } from "../harness/runner/depth.js";
+import { cases, FIXED_SEED, SEED } from "../harness/runner/depth.js";
 import { outcome } from "./bits.js";
 import { StrictStorage, type Subject, SUBJECTS } from "./engines.js";
 import { plainData } from "./plain-data.js";
@@ -64,9 +64,11 @@ describe.each(SUBJECTS)("$name", (subject) => {
   test("a server survives any requests and replies, as leader too, and keeps its storage invariants", async () => {
     const reached = { runs: 0, leading: 0, committing: 0, refusing: 0 };
     const events = fc.array(event, { minLength: 1, maxLength: 25, size: "max" });
+    // Coverage is asserted for fixed cases, so the simulator's seed is fixed too until the search begins.
+    let seed = FIXED_SEED;
     await holdsAsync(
       fc.asyncProperty(events, fc.array(answer, { minLength: 3, maxLength: 12, size: "max" }), (all, answers) =>
-        simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
+        simulate({ seed, limitMs: 60_000 }, async (runtime) => {
           const peers = [SILENT, fickle(answers), fickle(answers.toReversed())];
           const { failures, server, storage } = start(subject, runtime, peers);
           const first = server.status().commitIndex;
@@ -111,6 +113,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
         expect(reached.leading).toBeGreaterThan(reached.runs / 4);
         expect(reached.committing).toBeGreaterThan(reached.runs / 8);
         expect(reached.refusing).toBeGreaterThan(cases(10));
+        seed = SEED;
       },
     );
   });
