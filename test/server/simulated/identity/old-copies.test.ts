@@ -27,7 +27,9 @@ test.each(engines)(
         // The system group finishes its first entries. If the copy lacked one, that group would report a loss too.
         await cluster.runtime.clock.sleep(5000);
         const leader = await cluster.leader();
-        const old = 1 + (leader.id % 3);
+        // This node leads neither group. If it led the system group, its successor would add an entry there too.
+        const leaders = [leader.id, cluster.node(leader.id).leaderOf("users")];
+        const old = [1, 2, 3].find((id) => !leaders.includes(id)) as number;
         // An operator copies the directory of a stopped node, and restores that copy a few writes later.
         cluster.crash(old);
         const copy = await copyOf(cluster, old);
