@@ -11,7 +11,7 @@ import {
   scaleClientCount,
 } from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
-import { SEED, seedsOf } from "../../harness/runner/depth.js";
+import { FIXED_SEED, SEED, seedsOf } from "../../harness/runner/depth.js";
 
 /** Shrinks a plan without running it: a candidate fails if `fails` says so. */
 async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<Plan> {
@@ -22,26 +22,25 @@ async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<
 }
 
 describe("scale loads", () => {
-  test("a few seeds get one, and all others keep the plan that they have without scale loads, plus buyers", () => {
-    let count = 0;
-    let etcdCount = 0;
-    for (const seed of seedsOf(150)) {
-      const plan = generatePlan(seed);
-      const general = generatePlan(seed, "raft", "general");
-      expect(scaleClientCount(general)).toBe(0);
-      if (plan.etcdLoad !== undefined) {
-        etcdCount++;
-      } else if (scaleClientCount(plan) > 0) {
-        count++;
-      } else {
-        const workers = plan.workers?.filter(({ errands }) => errands[0]?.kind !== "sale");
-        expect(JSON.stringify({ ...plan, workers })).toBe(JSON.stringify(general));
-      }
-    }
+  test("a few seeds get one", () => {
+    const plans = seedsOf(150, FIXED_SEED).map((seed) => generatePlan(seed));
+    const etcdCount = plans.filter((plan) => plan.etcdLoad !== undefined).length;
+    const count = plans.filter((plan) => plan.etcdLoad === undefined && scaleClientCount(plan) > 0).length;
     expect(count).toBeGreaterThan(5);
     expect(count).toBeLessThan(20);
     expect(etcdCount).toBeGreaterThan(7);
     expect(etcdCount).toBeLessThan(25);
+  });
+
+  test("all other seeds keep the plan that they have without scale loads, plus buyers", () => {
+    for (const seed of seedsOf(150)) {
+      const plan = generatePlan(seed);
+      const general = generatePlan(seed, "raft", "general");
+      expect(scaleClientCount(general)).toBe(0);
+      if (plan.etcdLoad !== undefined || scaleClientCount(plan) > 0) continue;
+      const workers = plan.workers?.filter(({ errands }) => errands[0]?.kind !== "sale");
+      expect(JSON.stringify({ ...plan, workers })).toBe(JSON.stringify(general));
+    }
   });
 
   test("the inspector shows the clients of a load", { tags: "slow" }, async () => {
@@ -82,6 +81,27 @@ describe("scale loads", () => {
       expect(reached).toContain(mark);
     },
   );
+
+  test("in the etcd load, a TTL also runs while its put waits at the leader", { tags: "slow" }, async () => {
+    // In each round, one call opens the session, the disks hang under the next, and the third waits for that one.
+    // About one call in eight is a put with a TTL.
+    const hangs = Array.from({ length: 30 }, (_, round) => 3000 * (round + 1));
+    const times = hangs.flatMap((atMs) => [atMs - 500, atMs + 10, atMs + 60]);
+    const calls = times.map((atMs) => ({ kind: "clerk" as const, atMs, seed: atMs }));
+    for (const seed of seedsOf(2)) {
+      const base = generatePlan(seed, "paxos", "etcd");
+      const servers = Array.from({ length: base.servers }, (_, server) => server);
+      const plan: Plan = {
+        ...base,
+        chaosMs: 95_000,
+        upgrades: [],
+        clocks: { machine: 0, faults: [], checks: [] },
+        faults: hangs.flatMap((atMs) => servers.map((server) => ({ kind: "diskHung", atMs, forMs: 400, server }))),
+        etcdLoad: { calls, watches: [] },
+      };
+      expect((await runPlan(plan)).violation, `seed ${seed}`).toBeNull();
+    }
+  });
 
   test("the inspector describes etcd's commands", { tags: "slow" }, async () => {
     const { outcome, record } = await recordPlan({ ...generatePlan(SEED, "raft", "etcd"), faults: [] });

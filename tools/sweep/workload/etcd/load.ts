@@ -164,9 +164,14 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
       const { entries, revision } = await clerk.list(SHARED_KEYS);
       this.#all.checkList(SHARED_KEYS, { before, revision, entries });
     };
+    const putWithTtl = (): Promise<void> => {
+      const ttlMs = random.int(200, 2000);
+      this.#all.model.onTtlCall?.(key, ttlMs, this.#all.clock.now());
+      return clerk.put(key, value, { ttlMs });
+    };
     const calls = [
       () => clerk.put(key, value),
-      () => clerk.put(key, value, { ttlMs: random.int(200, 2000) }),
+      putWithTtl,
       () => clerk.append(key, "+").catch(ignoreNotText),
       () => clerk.append(other, "é").catch(ignoreNotText),
       () => clerk.delete(key),
