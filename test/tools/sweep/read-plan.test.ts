@@ -34,12 +34,13 @@ function problemOf(plan: unknown): string | null {
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** A plan of three servers whose fault `i` is of this kind. */
+/** A plan of three servers and at least two clients with operations, whose fault `i` is of this kind. */
 function withFault(kind: FaultKind): { plan: Plan; i: number } {
   for (let seed = SEED; ; seed++) {
     const plan = written(generatePlan(seed));
     const i = plan.faults.findIndex((fault) => fault.kind === kind);
-    if (plan.servers === 3 && i >= 0) return { plan, i };
+    const hasClients = plan.clients.length >= 2 && plan.clients.every(({ operations }) => operations.length > 0);
+    if (plan.servers === 3 && hasClients && i >= 0) return { plan, i };
   }
 }
 
