@@ -21,7 +21,7 @@ const MAX_HOLD_MS = 15_000;
 /**
  * Relays connections to a node's etcd port. It dials until the port opens, so the client arrives at the earliest
  * moment, and not after its own backoff. `onAnswer` runs before the node's first bytes are passed on, which is before
- * the Go client can send a call. It gets the time since the connection reached the port.
+ * the Go client can send a call.
  */
 async function relay(port, onAnswer) {
   const server = createServer(async (client) => {
@@ -32,12 +32,11 @@ async function relay(port, onAnswer) {
         await sleep(5);
         continue;
       }
-      const connectedAt = performance.now();
       node.on("close", () => client.destroy());
       client.on("close", () => node.destroy()).pipe(node);
       node.once("data", async (first) => {
         node.pause().unshift(first);
-        await onAnswer(performance.now() - connectedAt);
+        await onAnswer();
         node.pipe(client);
       });
       return;
@@ -46,6 +45,15 @@ async function relay(port, onAnswer) {
   onTestFinished(() => void server.close());
   await once(server.listen(0, "127.0.0.1"), "listening");
   return `http://127.0.0.1:${server.address().port}`;
+}
+
+/**
+ * Returns for how long a node had held gRPC clients at a time, by its log, or 0 if it has held none. The age of a
+ * connection may be much less, because the Go client gives up on a handshake 20 s after it has dialed, and dials again.
+ */
+function heldMsOf(node, time) {
+  const line = node.errors.split("\n").find((each) => each.includes("gRPC clients of the etcd port wait"));
+  return line === undefined ? 0 : time - JSON.parse(line).time;
 }
 
 test("in a rolling restart, no call of etcd's Go client reaches a node before it has caught up", async () => {
@@ -64,7 +72,7 @@ test("in a rolling restart, no call of etcd's Go client reaches a node before it
     return Number(/^kvraft_applied_index\{group="kv"\} (\d+)/m.exec(metrics)[1]);
   };
   const answers = new Map();
-  const record = (id) => async (heldMs) => answers.set(id, { heldMs, applied: await appliedOn(id) });
+  const record = (id) => async () => answers.set(id, { answeredAt: Date.now(), applied: await appliedOn(id) });
   const urls = await Promise.all(cluster.ids.map((id) => relay(Number(new URL(cluster.urlOf(id)).port), record(id))));
   const go = new Child(caller, urls);
   const writes = () => go.stdout.split("written").length;
@@ -80,10 +88,12 @@ test("in a rolling restart, no call of etcd's Go client reaches a node before it
     await goesOn();
     const missed = await appliedOn(await cluster.leader());
     await cluster.restart(id);
-    const { heldMs, applied } = await go.until(`node ${id} answers the handshake`, () => answers.get(id));
-    // On a machine that is too slow for the limit, the node answers although it is behind. The relay may have
-    // connected up to a second after the port has opened.
-    expect(applied >= missed || heldMs > MAX_HOLD_MS - 1000, `node ${id}: ${applied} of ${missed}`).toBe(true);
+    const { answeredAt, applied } = await go.until(`node ${id} answers the handshake`, () => answers.get(id));
+    const heldMs = heldMsOf(cluster.running(id), answeredAt);
+    // On a machine that is too slow for the limit, the node answers although it is behind. The margin is for the log
+    // line, which follows the start of the node's timer.
+    const facts = `node ${id} had applied ${applied} of ${missed} entries after ${heldMs} ms`;
+    expect(applied >= missed || heldMs > MAX_HOLD_MS - 1000, facts).toBe(true);
     await goesOn();
   }
   expect(await go.kill("SIGTERM")).toBe(0);
