@@ -82,8 +82,8 @@ export class ServerCore<
   }
 
   /**
-   * Returns the leader's commit index as far as this server knows it, and the time `at` which it last heard from the
-   * leader. The driver measures this server's lag with it. Returns null if the index is unknown.
+   * Returns the leader's commit index as far as this server knows it, and the time `at` which the leader last reported
+   * it. The driver measures this server's lag with it. Returns null if the index is unknown.
    */
   leaderCommit(): LeaderCommit | null {
     const { state } = this;
@@ -97,7 +97,7 @@ export class ServerCore<
     // `knownCommit` is what the leader has reported. It is ahead of `commitIndex` while this server lacks entries.
     return {
       index: Math.max(commitIndex, state.knownCommit),
-      at: state.isLeader() ? state.now : state.lastLeaderContact,
+      at: state.isLeader() ? state.now : state.commitReportedAt,
     };
   }
 

@@ -36,6 +36,7 @@ export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entrie
   while (index < commitIndex && state.log.voteAt(index + 1)?.ballot === ballot) index++;
   if (index > state.commitIndex) state.advanceCommit(index);
   noteChosen(state, commitIndex, sender);
+  state.commitReportedAt = state.now;
 
   // Request missing values only on a heartbeat. While entries are arriving, the missing ones may be in flight.
   if (entries.length > 0) return;

@@ -98,6 +98,33 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(kvOf(cluster, follower).appliedIndex).toBeGreaterThanOrEqual(commitIndex);
     }));
 
+  test("a node has not caught up while it has the leader's snapshot, but not the entries after it", () =>
+    withNodes(
+      async (cluster) => {
+        const { clock } = cluster.runtime;
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "first");
+        const leader = (await cluster.leader()).id;
+        const follower = (leader % 3) + 1;
+        cluster.crash(follower);
+
+        // The leader retains 8 MiB of its compacted log. The follower misses more, so it needs the snapshot.
+        for (let i = 0; i < 40; i++) await clerk.put("k", "v".repeat(500_000));
+        for (let i = 0; i < 50; i++) await clerk.put("k", "after the snapshot");
+        const { commitIndex } = kvOf(cluster, leader);
+        await clock.sleep(1000);
+
+        const { heldMs, reasons } = await start(cluster, follower);
+        const { kv } = cluster.node(follower).groupOf("kv");
+        while (!kv.isCaughtUp) await clock.sleep(0.1);
+        expect(kv.lastApplied).toBeGreaterThanOrEqual(commitIndex);
+        await heldMs;
+        expect(reasons).toEqual(["this node has caught up"]);
+      },
+      { settings: { ...settings, maxRaftState: 10_000_000, maxHistoryBytes: 0 } },
+    ));
+
   test("a node that finds no leader holds for six election timeouts", () =>
     withFollowerDown(async ({ cluster, follower }) => {
       cluster.isolate(follower);

@@ -314,6 +314,20 @@ describe("installing a snapshot (figure 13, follower's side)", () => {
     expect(cluster.appliedIndex(1)).toBe(11);
   });
 
+  test("a snapshot says nothing about the leader's commit index, so it does not refresh the measure of lag", () => {
+    const cluster = follower("1", 2);
+    const heartbeat = (leaderCommit) => cluster.ask(0, appendEntries({ term: 2, leaderCommit }));
+    heartbeat(1);
+    const heardAt = cluster.now;
+
+    cluster.run(100);
+    expect(cluster.ask(0, installSnapshot({ ...snapshot, term: 2 }))).toMatchObject({ done: true });
+    expect(cluster.core(0).leaderCommit()).toEqual({ index: 5, at: heardAt });
+
+    heartbeat(9);
+    expect(cluster.core(0).leaderCommit()).toEqual({ index: 9, at: heardAt + 100 });
+  });
+
   test("a snapshot from a deposed leader is ignored", () => {
     const cluster = follower("");
     const reply = cluster.ask(0, installSnapshot({ term: 2, ...snapshot }));
