@@ -94,11 +94,12 @@ export class ServerCore<
     const term = commitIndex > log.lastIncludedIndex ? log.entryAt(commitIndex).term : log.lastIncludedTerm;
     if (term !== state.term) return null;
 
+    // A follower that has only received a snapshot since its start knows nothing of the entries after it.
+    const at = state.isLeader() ? state.now : state.commitReportedAt;
+    if (at === -Infinity) return null;
+
     // `knownCommit` is what the leader has reported. It is ahead of `commitIndex` while this server lacks entries.
-    return {
-      index: Math.max(commitIndex, state.knownCommit),
-      at: state.isLeader() ? state.now : state.commitReportedAt,
-    };
+    return { index: Math.max(commitIndex, state.knownCommit), at };
   }
 
   /** Returns the time at which the earliest timer fires. */

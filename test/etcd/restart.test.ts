@@ -117,7 +117,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
         const { heldMs, reasons } = await start(cluster, follower);
         const { kv } = cluster.node(follower).groupOf("kv");
-        while (!kv.isCaughtUp) await clock.sleep(0.1);
+        while (!kv.isCaughtUp && !kv.raft.lag().isCurrent) await clock.sleep(0.1);
         expect(kv.lastApplied).toBeGreaterThanOrEqual(commitIndex);
         await heldMs;
         expect(reasons).toEqual(["this node has caught up"]);
@@ -135,9 +135,10 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
   test("a node that has a leader but cannot catch up holds for 15 s", () =>
     withFollowerDown(async ({ cluster, follower }) => {
-      const { heldMs } = await start(cluster, follower);
+      const { heldMs, reasons } = await start(cluster, follower);
       vi.spyOn(cluster.node(follower).groupOf("kv").kv, "isCurrent", "get").mockReturnValue(false);
       expect(await heldMs).toBeCloseTo(15_000, -2);
+      expect(reasons).toEqual(["this node has not caught up within 15000 ms"]);
     }));
 
   test("a long election timeout does not extend the 15 s", () =>

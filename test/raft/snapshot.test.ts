@@ -328,6 +328,12 @@ describe("installing a snapshot (figure 13, follower's side)", () => {
     expect(cluster.core(0).leaderCommit()).toEqual({ index: 9, at: heardAt + 100 });
   });
 
+  test("if a snapshot is the first message after a start, the leader's commit index is unknown", () => {
+    const cluster = follower("1", 2);
+    expect(cluster.ask(0, installSnapshot({ ...snapshot, term: 2 }))).toMatchObject({ done: true });
+    expect(cluster.core(0).leaderCommit()).toBeNull();
+  });
+
   test("a snapshot from a deposed leader is ignored", () => {
     const cluster = follower("");
     const reply = cluster.ask(0, installSnapshot({ term: 2, ...snapshot }));
