@@ -12,11 +12,11 @@ import { ROOT } from "../../harness/documents.js";
 import { EtcdClient } from "../../harness/process/etcd-client.js";
 import { EtcdNodes } from "../../harness/process/etcd-nodes.js";
 import { Authority } from "../../transport/certificates.js";
+import { whileRunning } from "./children.js";
 import { Child, Cluster, eventually, program, run, scratchDirectory } from "./harness.js";
 import { goVariables } from "./programs.js";
 
 const KEYS = 100_000;
-const MAX_HOLD_MS = 15_000;
 
 /**
  * Relays connections to a node's etcd port. It dials until the port opens, so the client arrives at the earliest
@@ -48,12 +48,14 @@ async function relay(port, onAnswer) {
 }
 
 /**
- * Returns for how long a node had held gRPC clients at a time, by its log, or 0 if it has held none. The age of a
- * connection may be much less, because the Go client gives up on a handshake 20 s after it has dialed, and dials again.
+ * Resolves to the time at which a node's hold of gRPC clients ended, and the reason, from its log. The age of a
+ * connection would not tell, because the Go client gives up on a handshake 20 s after it has dialed, and dials again.
  */
-function heldMsOf(node, time) {
-  const line = node.errors.split("\n").find((each) => each.includes("gRPC clients of the etcd port wait"));
-  return line === undefined ? 0 : time - JSON.parse(line).time;
+function endOfHold(node) {
+  const message = "the etcd port takes gRPC clients";
+  return whileRunning(node, `${node.name} logs "${message}"`, () =>
+    JSON.parse(node.errors.split("\n").find((line) => line.includes(message))),
+  );
 }
 
 test("in a rolling restart, no call of etcd's Go client reaches a node before it has caught up", async () => {
@@ -89,11 +91,13 @@ test("in a rolling restart, no call of etcd's Go client reaches a node before it
     const missed = await appliedOn(await cluster.leader());
     await cluster.restart(id);
     const { answeredAt, applied } = await go.until(`node ${id} answers the handshake`, () => answers.get(id));
-    const heldMs = heldMsOf(cluster.running(id), answeredAt);
-    // On a machine that is too slow for the limit, the node answers although it is behind. The margin is for the log
-    // line, which follows the start of the node's timer.
-    const facts = `node ${id} had applied ${applied} of ${missed} entries after ${heldMs} ms`;
-    expect(applied >= missed || heldMs > MAX_HOLD_MS - 1000, facts).toBe(true);
+    // Only on a machine that is too slow for the hold's limit may the node answer although it is behind.
+    if (applied < missed) {
+      const { time, reason } = await endOfHold(cluster.running(id));
+      const facts = `node ${id} answered with ${applied} of ${missed} entries applied`;
+      expect(reason, facts).toBe("this node has not caught up within 15000 ms");
+      expect(answeredAt, facts).toBeGreaterThanOrEqual(time);
+    }
     await goesOn();
   }
   expect(await go.kill("SIGTERM")).toBe(0);
