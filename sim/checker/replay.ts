@@ -63,7 +63,7 @@ interface Slot {
 }
 
 // A guess's "misfit" says how badly it fits later results, and guesses with a lower misfit are tried first. It ranges
-// from 0, if a later result needs the change, to 5, if one contradicts it (told.ts). No result shows what a client
+// from 0, if a result needs the change at once, to 5, if one contradicts it (told.ts). No result shows what a client
 // outside the history did, so that guess gets one of two fixed ranks.
 const BEFORE_ALL_GUESSES = -1;
 /** This comes after the guesses that no later result speaks against. */

@@ -20,17 +20,29 @@ interface Telling {
   readonly versions: number[];
 }
 
+/** The completed appends to one key: `texts[i]` was appended at `revisions[i]`. */
+interface Appends {
+  readonly revisions: number[];
+  readonly texts: string[];
+  /** `offsets[i]` is the total length of the first `i` texts. */
+  readonly offsets: number[];
+}
+
 /** Indexes what the results of a history reveal about each key, by revision. The replay uses it to rank its guesses. */
 export class RevealedValues {
   readonly #byKey = new Map<string, Telling>();
   /** The last revision at which each value of each key was observed. */
   readonly #lastSeen = new Map<string, number>();
+  readonly #appendsByKey = new Map<string, Appends>();
+  readonly #rangeDeletes: readonly Operation[];
 
   /** `answered` holds the completed operations in revision order. */
   constructor(answered: readonly Operation[]) {
     const keys = [...new Set(answered.flatMap((operation) => keysOf(operation)))].toSorted();
+    this.#rangeDeletes = answered.filter(({ f, output }) => f === "deleterange" && output !== 0);
     for (const operation of answered) {
       const revision = operation.revision as number;
+      if (operation.f === "append") this.#addAppend(operation.key, revision, operation.input as string);
       const tellsVersion = operation.f === "read" || operation.f === "putif" || operation.f === "list";
       for (const [key, value] of operation.f === "list" ? toldByList(operation, keys) : toldBy(operation)) {
         const telling = getOrMake(this.#byKey, key, (): Telling => ({ revisions: [], values: [], versions: [] }));
@@ -40,6 +52,13 @@ export class RevealedValues {
         if (typeof value === "string") this.#lastSeen.set(`${key}\0${value}`, revision);
       }
     }
+  }
+
+  #addAppend(key: string, revision: number, text: string): void {
+    const appends = getOrMake(this.#appendsByKey, key, (): Appends => ({ revisions: [], texts: [], offsets: [0] }));
+    appends.revisions.push(revision);
+    appends.texts.push(text);
+    appends.offsets.push((appends.offsets.at(-1) as number) + text.length);
   }
 
   /** Returns the last earlier revision at which the value (with `isVersion`, the version too) was known, or -1. */
@@ -52,20 +71,66 @@ export class RevealedValues {
   }
 
   /**
-   * Scores how badly a change to `after` at `revision` fits later results. The scores run from 0, if the next result
-   * needs the change, to 5, if that result contradicts it.
+   * Scores how badly a change to `after` at `revision` fits later results. The score is below 1 if the next result
+   * needs the change, and 5 if that result contradicts it.
    */
   misfit(key: string, revision: number, before: string | null, after: string | null): number {
+    const recreatedAt = after === null ? this.#recreatedAt(key, revision) : undefined;
+    if (recreatedAt !== undefined) return neededWithin(recreatedAt - revision);
+
     const { revisions = [], values = [] } = this.#byKey.get(key) ?? {};
-    const next = values[lowerBound(revisions, revision)];
+    const at = lowerBound(revisions, revision);
+    const next = values[at];
     if (next === PRESENT && after === null) return 5;
     if (next === undefined || typeof next === "symbol") {
       const isSeenLater = after !== null && (this.#lastSeen.get(`${key}\0${after}`) ?? -1) >= revision;
       return isSeenLater ? 3 : 2;
     }
-    if (next === after) return next === before ? 4 : 0;
+    if (next === after) return next === before ? 4 : neededWithin((revisions[at] as number) - revision);
     return next !== before && after !== null && next?.startsWith(after) === true ? 1 : 5;
   }
+
+  /**
+   * If the next value that a result shows consists only of the appends since `revision`, the first of them created the
+   * key anew. Returns the revision of that append, unless a recorded delete explains why the key was absent.
+   */
+  #recreatedAt(key: string, revision: number): number | undefined {
+    const told = this.#byKey.get(key);
+    const appends = this.#appendsByKey.get(key);
+    if (told === undefined || appends === undefined) return undefined;
+
+    const first = lowerBound(appends.revisions, revision);
+    const appendedAt = appends.revisions[first];
+    let at = lowerBound(told.revisions, revision);
+    // A result before the append, such as that of a delete, says more about the key than the append does.
+    if (appendedAt === undefined || (told.revisions[at] ?? 0) < appendedAt) return undefined;
+
+    while (told.values[at] === PRESENT) at++;
+    const value = told.values[at];
+    if (typeof value !== "string") return undefined;
+    const end = lowerBound(appends.revisions, (told.revisions[at] as number) + 1);
+    if (!isMadeOf(value, appends, first, end)) return undefined;
+
+    const isExplained = this.#rangeDeletes.some(({ key: prefix, input, revision: deletedAt = 0 }) => {
+      const isBetween = deletedAt > revision && deletedAt < appendedAt;
+      return isBetween && isIn(key, prefix, input as HistoryRange | undefined);
+    });
+    return isExplained ? undefined : appendedAt;
+  }
+}
+
+/**
+ * Whether `value` looks like the appends from `first` up to `end`, exclusive. Joining them for every guess would take
+ * quadratic time, and a wrong answer only makes the search slower.
+ */
+function isMadeOf(value: string, { texts, offsets }: Appends, first: number, end: number): boolean {
+  const length = (offsets[end] as number) - (offsets[first] as number);
+  return value.length === length && value.startsWith(texts[first] as string);
+}
+
+/** Scores a change that must happen within so many revisions. The earliest deadline gets the lowest score. */
+function neededWithin(revisions: number): number {
+  return revisions / (revisions + 1);
 }
 
 function toldBy(operation: Operation): (readonly [key: string, Told])[] {

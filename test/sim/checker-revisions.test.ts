@@ -375,3 +375,55 @@ test("a search that is stuck among unanswered writes starts over with the unreco
   ]);
   expect(checkLinearizable(history, { maxNodes: 25_000 }).verdict).toBe("linearizable");
 });
+
+describe("appends that create a key anew", () => {
+  const withTtl: Told = { f: "putfor", in: { value: "old", ttlMs: 1 }, revision: 1 };
+  const append = (text: string, revision: number): Told => ({ f: "append", in: text, revision });
+  // Each of these keys may expire at any later revision, so a search that goes back over them takes very long.
+  const bystanders = Array.from({ length: 12 }, (_, i) => ({ ...withTtl, key: `k${i}`, revision: 2 + i }));
+
+  function expectNoBacktracking(...end: readonly Told[]): void {
+    const history = tell([{ f: "others", key: "locks/" }, withTtl, ...bystanders, ...end]);
+    expect(checkLinearizable(history, { maxNodes: 1 }).verdict).toBe("linearizable");
+  }
+
+  test("show that it had expired", () => {
+    expectNoBacktracking(append("a", 15), append("b", 40), get("ab", 40));
+  });
+
+  test("show between which of them it expired", () => {
+    expectNoBacktracking(append("a", 16), append("b", 18), append("c", 40), get("bc", 40), append("d", 41));
+  });
+
+  test("show an expiry past a result that only finds the key present", () => {
+    const refused: Told = { f: "putif", in: { value: "c", version: 0 }, out: { ok: false, version: 2 }, revision: 20 };
+    expectNoBacktracking(append("a", 15), refused, get("a", 40));
+  });
+
+  test("give its expiry a deadline, which comes before those of other keys", () => {
+    const gone = bystanders.map(({ key }) => get(null, 40, key));
+    expectNoBacktracking(append("a", 15), ...gone, get("a", 40));
+  });
+
+  test("show no expiry if they have extended its value", () => {
+    expectNoBacktracking(append("o", 39), get("oldo", 40));
+  });
+
+  test("show no expiry if an unanswered put has replaced it", () => {
+    expectNoBacktracking(append("a", 15), put("b"), get("b", 16));
+  });
+
+  test("show no expiry if a delete has removed it", () => {
+    expectNoBacktracking(remove(true, 39), append("a", 40), get("a", 40));
+  });
+
+  test("show no expiry if a range delete has removed it", () => {
+    expectNoBacktracking({ f: "deleterange", key: "x", out: 1, revision: 39 }, append("a", 40), get("a", 40));
+  });
+
+  test("show an expiry in spite of range deletes at other times or of other keys", () => {
+    const otherKey: Told = { f: "deleterange", key: "y", out: 0, revision: 20 };
+    const later: Told = { f: "deleterange", key: "x", out: 1, revision: 41 };
+    expectNoBacktracking(append("a", 15), otherKey, get("a", 40), later);
+  });
+});
