@@ -34,12 +34,15 @@ export class RevealedValues {
   /** The last revision at which each value of each key was observed. */
   readonly #lastSeen = new Map<string, number>();
   readonly #appendsByKey = new Map<string, Appends>();
+  /** The range deletes that found keys, and their revisions. */
   readonly #rangeDeletes: readonly Operation[];
+  readonly #rangeDeleteRevisions: readonly number[];
 
   /** `answered` holds the completed operations in revision order. */
   constructor(answered: readonly Operation[]) {
     const keys = [...new Set(answered.flatMap((operation) => keysOf(operation)))].toSorted();
     this.#rangeDeletes = answered.filter(({ f, output }) => f === "deleterange" && output !== 0);
+    this.#rangeDeleteRevisions = this.#rangeDeletes.map(({ revision }) => revision as number);
     for (const operation of answered) {
       const revision = operation.revision as number;
       if (operation.f === "append") this.#addAppend(operation.key, revision, operation.input as string);
@@ -71,8 +74,8 @@ export class RevealedValues {
   }
 
   /**
-   * Scores how badly a change to `after` at `revision` fits later results. The score is below 1 if the next result
-   * needs the change, and 5 if that result contradicts it.
+   * Scores how badly a change to `after` at `revision` fits later results. The score is below 1 if a result needs
+   * the change, and 5 if the next result contradicts it.
    */
   misfit(key: string, revision: number, before: string | null, after: string | null): number {
     const recreatedAt = after === null ? this.#recreatedAt(key, revision) : undefined;
@@ -86,13 +89,17 @@ export class RevealedValues {
       const isSeenLater = after !== null && (this.#lastSeen.get(`${key}\0${after}`) ?? -1) >= revision;
       return isSeenLater ? 3 : 2;
     }
-    if (next === after) return next === before ? 4 : neededWithin((revisions[at] as number) - revision);
+
+    const seenAt = revisions[at] as number;
+    if (next === null && after === null && this.#hasRangeDelete(key, revision, seenAt)) return 2;
+    if (next === after) return next === before ? 4 : neededWithin(seenAt - revision);
     return next !== before && after !== null && next?.startsWith(after) === true ? 1 : 5;
   }
 
   /**
-   * If the next value that a result shows consists only of the appends since `revision`, the first of them created the
-   * key anew. Returns the revision of that append, unless a recorded delete explains why the key was absent.
+   * If the next value that a result shows consists only of the appends since `revision`, the first of them has probably
+   * recreated the key, and this returns its revision. Returns undefined for any other value, and if a recorded delete
+   * explains why the key was absent.
    */
   #recreatedAt(key: string, revision: number): number | undefined {
     const told = this.#byKey.get(key);
@@ -102,35 +109,41 @@ export class RevealedValues {
     const first = lowerBound(appends.revisions, revision);
     const appendedAt = appends.revisions[first];
     let at = lowerBound(told.revisions, revision);
-    // A result before the append, such as that of a delete, says more about the key than the append does.
-    if (appendedAt === undefined || (told.revisions[at] ?? 0) < appendedAt) return undefined;
+    const nextToldAt = told.revisions[at];
+    // If a result comes before the append, that result decides whether the key may be removed now.
+    if (appendedAt === undefined || nextToldAt === undefined || nextToldAt < appendedAt) return undefined;
 
     while (told.values[at] === PRESENT) at++;
     const value = told.values[at];
     if (typeof value !== "string") return undefined;
     const end = lowerBound(appends.revisions, (told.revisions[at] as number) + 1);
     if (!isMadeOf(value, appends, first, end)) return undefined;
+    return this.#hasRangeDelete(key, revision, appendedAt) ? undefined : appendedAt;
+  }
 
-    const isExplained = this.#rangeDeletes.some(({ key: prefix, input, revision: deletedAt = 0 }) => {
-      const isBetween = deletedAt > revision && deletedAt < appendedAt;
-      return isBetween && isIn(key, prefix, input as HistoryRange | undefined);
-    });
-    return isExplained ? undefined : appendedAt;
+  /** Whether a range delete covers the key at a revision from `from` to `to`, inclusive. */
+  #hasRangeDelete(key: string, from: number, to: number): boolean {
+    const end = lowerBound(this.#rangeDeleteRevisions, to + 1);
+    for (let at = lowerBound(this.#rangeDeleteRevisions, from); at < end; at++) {
+      const { key: prefix, input } = this.#rangeDeletes[at] as Operation;
+      if (isIn(key, prefix, input as HistoryRange | undefined)) return true;
+    }
+    return false;
   }
 }
 
 /**
- * Whether `value` looks like the appends from `first` up to `end`, exclusive. Joining them for every guess would take
- * quadratic time, and a wrong answer only makes the search slower.
+ * Whether `value` is the appends from `first` up to `end`, exclusive. It compares only the total length and the first
+ * text: joining the texts for every guess would take quadratic time, and a wrong answer only makes the search slower.
  */
 function isMadeOf(value: string, { texts, offsets }: Appends, first: number, end: number): boolean {
   const length = (offsets[end] as number) - (offsets[first] as number);
   return value.length === length && value.startsWith(texts[first] as string);
 }
 
-/** Scores a change that must happen within so many revisions. The earliest deadline gets the lowest score. */
-function neededWithin(revisions: number): number {
-  return revisions / (revisions + 1);
+/** Scores a change that is due in `revisionsLeft`. The score is below 1, and lowest for the earliest deadline. */
+function neededWithin(revisionsLeft: number): number {
+  return revisionsLeft / (revisionsLeft + 1);
 }
 
 function toldBy(operation: Operation): (readonly [key: string, Told])[] {

@@ -376,54 +376,38 @@ test("a search that is stuck among unanswered writes starts over with the unreco
   expect(checkLinearizable(history, { maxNodes: 25_000 }).verdict).toBe("linearizable");
 });
 
-describe("appends that create a key anew", () => {
+describe("the first guess of whether and when x has expired is right", () => {
   const withTtl: Told = { f: "putfor", in: { value: "old", ttlMs: 1 }, revision: 1 };
   const append = (text: string, revision: number): Told => ({ f: "append", in: text, revision });
+  const deleteRange = (key: string, out: number, revision: number): Told => ({ f: "deleterange", key, out, revision });
   // Each of these keys may expire at any later revision, so a search that goes back over them takes very long.
   const bystanders = Array.from({ length: 12 }, (_, i) => ({ ...withTtl, key: `k${i}`, revision: 2 + i }));
+  const bystandersGone = bystanders.map(({ key }) => get(null, 40, key));
+  const refused: Told = { f: "putif", in: { value: "c", version: 0 }, out: { ok: false, version: 2 }, revision: 20 };
 
-  function expectNoBacktracking(...end: readonly Told[]): void {
+  // Each history goes on from revision 13.
+  test.each<[string, Told[]]>([
+    ["appends recreate x", [append("a", 15), append("b", 40), get("ab", 40)]],
+    ["x expires between two appends", [append("a", 16), append("b", 18), append("c", 40), get("bc", 40)]],
+    ["a result in between only finds x present", [append("a", 15), refused, get("a", 40)]],
+    ["x must expire before the other keys", [append("a", 15), ...bystandersGone, get("a", 40)]],
+    ["another key must expire before x", [put("1", 15, "y"), get(null, 15, "k0"), append("a", 17), get("a", 40)]],
+    ["an append extends the old value", [append("o", 39), get("oldo", 40)]],
+    ["an unanswered put replaces the value", [append("a", 15), put("b"), get("b", 16), get(null, 16, "k0")]],
+    ["an unanswered put is no removal", [put("b"), append("a", 15), get("a", 15)]],
+    ["a delete removes x before the append", [remove(true, 39), append("a", 40), get("a", 40)]],
+    ["a range delete removes x before the append", [deleteRange("x", 1, 39), append("a", 40), get("a", 40)]],
+    ["a range delete removes x before a get", [deleteRange("x", 1, 26), get(null, 26), ...bystandersGone]],
+    ["a range delete finds x expired", [deleteRange("x", 0, 14), append("a", 15), get("a", 40)]],
+    ["a range delete removes another key", [deleteRange("k9", 1, 15), append("a", 16), get("a", 40)]],
+    ["a range delete comes later", [append("a", 15), get("a", 40), deleteRange("x", 1, 41)]],
+    [
+      "a range delete came earlier",
+      [deleteRange("x", 1, 14), { ...withTtl, revision: 15 }, append("a", 17), get("a", 40)],
+    ],
+  ])("%s", (_, end) => {
     const history = tell([{ f: "others", key: "locks/" }, withTtl, ...bystanders, ...end]);
-    expect(checkLinearizable(history, { maxNodes: 1 }).verdict).toBe("linearizable");
-  }
-
-  test("show that it had expired", () => {
-    expectNoBacktracking(append("a", 15), append("b", 40), get("ab", 40));
-  });
-
-  test("show between which of them it expired", () => {
-    expectNoBacktracking(append("a", 16), append("b", 18), append("c", 40), get("bc", 40), append("d", 41));
-  });
-
-  test("show an expiry past a result that only finds the key present", () => {
-    const refused: Told = { f: "putif", in: { value: "c", version: 0 }, out: { ok: false, version: 2 }, revision: 20 };
-    expectNoBacktracking(append("a", 15), refused, get("a", 40));
-  });
-
-  test("give its expiry a deadline, which comes before those of other keys", () => {
-    const gone = bystanders.map(({ key }) => get(null, 40, key));
-    expectNoBacktracking(append("a", 15), ...gone, get("a", 40));
-  });
-
-  test("show no expiry if they have extended its value", () => {
-    expectNoBacktracking(append("o", 39), get("oldo", 40));
-  });
-
-  test("show no expiry if an unanswered put has replaced it", () => {
-    expectNoBacktracking(append("a", 15), put("b"), get("b", 16));
-  });
-
-  test("show no expiry if a delete has removed it", () => {
-    expectNoBacktracking(remove(true, 39), append("a", 40), get("a", 40));
-  });
-
-  test("show no expiry if a range delete has removed it", () => {
-    expectNoBacktracking({ f: "deleterange", key: "x", out: 1, revision: 39 }, append("a", 40), get("a", 40));
-  });
-
-  test("show an expiry in spite of range deletes at other times or of other keys", () => {
-    const otherKey: Told = { f: "deleterange", key: "y", out: 0, revision: 20 };
-    const later: Told = { f: "deleterange", key: "x", out: 1, revision: 41 };
-    expectNoBacktracking(append("a", 15), otherKey, get("a", 40), later);
+    const revisions = Math.max(...end.map(({ revision = 0 }) => revision));
+    expect(checkLinearizable(history, { maxNodes: 1 })).toMatchObject({ verdict: "linearizable", nodes: revisions });
   });
 });
