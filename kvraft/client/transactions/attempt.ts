@@ -173,7 +173,7 @@ export class Attempt implements Transaction {
     // With `keepTtl`, a put that replaces a buffered write must keep the lifetime that this write gave the key, and not
     // the stored one.
     const replaced = keepsLease(op) && this.#isBuffered(key) ? this.#writes.lastOf(key) : undefined;
-    const lifetime = lifetimeFieldsOf(replaced ?? op);
+    const lifetime = replaced === undefined ? lifetimeFieldsOf(op) : copyLifetime(replaced, this.#host.newLease);
     this.#write(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
   }
 
@@ -219,6 +219,16 @@ export class Attempt implements Transaction {
 /** Returns the fields with which a put's command ends. A delete has none, which stands for a permanent key. */
 function lifetimeFieldsOf(putOrDelete: Write): [lease?: number, ttlMs?: number] {
   return putOrDelete.slice(PutAt.lease) as [lease?: number, ttlMs?: number];
+}
+
+/**
+ * Returns the lifetime of a buffered write for a later put. A TTL gets a new lease id, because the earlier write may
+ * stay in the commit (write-buffer.ts), and the store refuses a commit that creates one lease twice.
+ */
+function copyLifetime(putOrDelete: Write, newLease: () => number): [lease?: number, ttlMs?: number] {
+  const fields = lifetimeFieldsOf(putOrDelete);
+  const [, ttlMs] = fields;
+  return ttlMs === undefined ? fields : [newLease(), ttlMs];
 }
 
 /** Throws if a method that takes only a key got more arguments. Those that `keys.map(tx.get)` passes are allowed. */

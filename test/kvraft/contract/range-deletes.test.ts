@@ -125,6 +125,18 @@ test("a later put stays at cluster version 1, whose order of keys differs", () =
     expect(await clerk.get("a/😀")).toBe("second");
   }));
 
+test("keepTtl keeps a buffered TTL across a range delete of other keys that has a non-ASCII bound", () =>
+  clerkStory(1, { size: 1 }, async ({ clerk }) => {
+    await clerk.transaction((tx) => {
+      tx.put("a", "first", { ttlMs: 60_000 });
+      deleteRangeOnCommit(tx, "b/", { before: "b/～" });
+      tx.put("a", "second", { keepTtl: true });
+    });
+    const { entries } = await clerk.list("", { withTtl: true });
+    expect(entries).toMatchObject([{ key: "a", value: "second" }]);
+    expect(entries[0].remainingMs).toBeGreaterThan(50_000);
+  }));
+
 test("the work of a transaction grows with its steps, and not with their square", () => {
   const steps = times(5000, (i) => [
     [OpKind.deleteRange, "a/", "", ""],
