@@ -18,7 +18,11 @@ interface Telling {
   readonly values: Told[];
   /** The latest revisions at which the key's version is known too. */
   readonly versions: number[];
+  /** The indexes of the `values` that say more than `PRESENT`. */
+  readonly informative: number[];
 }
+
+const newTelling = (): Telling => ({ revisions: [], values: [], versions: [], informative: [] });
 
 /** The completed appends to one key: `texts[i]` was appended at `revisions[i]`. */
 interface Appends {
@@ -48,7 +52,8 @@ export class RevealedValues {
       if (operation.f === "append") this.#addAppend(operation.key, revision, operation.input as string);
       const tellsVersion = operation.f === "read" || operation.f === "putif" || operation.f === "list";
       for (const [key, value] of operation.f === "list" ? toldByList(operation, keys) : toldBy(operation)) {
-        const telling = getOrMake(this.#byKey, key, (): Telling => ({ revisions: [], values: [], versions: [] }));
+        const telling = getOrMake(this.#byKey, key, newTelling);
+        if (value !== PRESENT) telling.informative.push(telling.values.length);
         telling.revisions.push(revision);
         telling.values.push(value);
         if (tellsVersion) telling.versions.push(revision);
@@ -108,12 +113,13 @@ export class RevealedValues {
 
     const first = lowerBound(appends.revisions, revision);
     const appendedAt = appends.revisions[first];
-    let at = lowerBound(told.revisions, revision);
-    const nextToldAt = told.revisions[at];
+    const next = lowerBound(told.revisions, revision);
+    const nextToldAt = told.revisions[next];
     // If a result comes before the append, that result decides whether the key may be removed now.
     if (appendedAt === undefined || nextToldAt === undefined || nextToldAt < appendedAt) return undefined;
 
-    while (told.values[at] === PRESENT) at++;
+    const at = told.informative[lowerBound(told.informative, next)];
+    if (at === undefined) return undefined;
     const value = told.values[at];
     if (typeof value !== "string") return undefined;
     const end = lowerBound(appends.revisions, (told.revisions[at] as number) + 1);
