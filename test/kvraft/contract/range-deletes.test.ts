@@ -125,17 +125,17 @@ test("a later put stays at cluster version 1, whose order of keys differs", () =
     expect(await clerk.get("a/😀")).toBe("second");
   }));
 
-test("keepTtl keeps a buffered TTL across a range delete of other keys that has a non-ASCII bound", () =>
-  clerkStory(1, { size: 1 }, async ({ clerk }) => {
-    await clerk.transaction((tx) => {
-      tx.put("a", "first", { ttlMs: 60_000 });
-      deleteRangeOnCommit(tx, "b/", { before: "b/～" });
-      tx.put("a", "second", { keepTtl: true });
-    });
-    const { entries } = await clerk.list("", { withTtl: true });
-    expect(entries).toMatchObject([{ key: "a", value: "second" }]);
-    expect(entries[0].remainingMs).toBeGreaterThan(50_000);
-  }));
+onEveryClerk("keepTtl keeps a buffered TTL across a range delete with a non-ASCII bound", async ({ kv }) => {
+  const ttlMs = 3_600_000;
+  await kv.transaction((tx) => {
+    tx.put("t/a", "first", { ttlMs });
+    deleteRangeOnCommit(tx, "t/b/", { before: "t/b/～" });
+    tx.put("t/a", "second", { keepTtl: true });
+  });
+  const { entries } = await kv.list("t/", { withTtl: true });
+  expect(entries).toMatchObject([{ key: "t/a", value: "second" }]);
+  expect(entries[0].remainingMs).toBeGreaterThan(ttlMs - 10_000);
+});
 
 test("the work of a transaction grows with its steps, and not with their square", () => {
   const steps = times(5000, (i) => [
