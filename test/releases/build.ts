@@ -116,6 +116,7 @@ export const [
   RELEASE_0_10,
   RELEASE_0_11,
   RELEASE_0_12,
+  RELEASE_0_13,
 ] = RELEASES;
 /** The releases that have shards and online backups. */
 export const SINCE_0_2 = RELEASES.slice(RELEASES.indexOf(RELEASE_0_2));

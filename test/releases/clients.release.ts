@@ -24,6 +24,7 @@ import {
   RELEASE_0_10,
   RELEASE_0_11,
   RELEASE_0_12,
+  RELEASE_0_13,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -123,6 +124,7 @@ test.each([
   [RELEASE_0_10.name, "paxos", RELEASE_0_10],
   [RELEASE_0_11.name, "raft", RELEASE_0_11],
   [RELEASE_0_12.name, "paxos", RELEASE_0_12],
+  [RELEASE_0_13.name, "raft", RELEASE_0_13],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -140,6 +142,7 @@ test.each([
   [RELEASE_0_10.name, "raft", RELEASE_0_10],
   [RELEASE_0_11.name, "paxos", RELEASE_0_11],
   [RELEASE_0_12.name, "raft", RELEASE_0_12],
+  [RELEASE_0_13.name, "paxos", RELEASE_0_13],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

@@ -19,7 +19,7 @@ export interface Release {
   readonly clusterVersion: number;
 }
 
-/** Every release whose data and programs must keep working, oldest first. */
+/** Every release, oldest first. The data of each must keep opening. */
 export const RELEASES: readonly Release[] = [
   {
     name: "0.1.0 (format 1)",
@@ -109,6 +109,13 @@ export const RELEASES: readonly Release[] = [
     name: "0.12.0",
     version: "0.12.0",
     commit: "91a6f58c70da5e867bffe8113395ca6b37a2d73b",
+    dataFormat: 2,
+    clusterVersion: 6,
+  },
+  {
+    name: "0.13.0",
+    version: "0.13.0",
+    commit: "6f41a76ec27ef5642393b3555e990a2b6017ff0d",
     dataFormat: 2,
     clusterVersion: 6,
   },
