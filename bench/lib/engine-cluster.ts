@@ -26,7 +26,15 @@ export class EngineCluster {
       observer: { sent: (message) => this.#count(message) },
       run: async (process) => {
         const persister = await openStorage({ dir: "/data", disk: process.disk, runtime: process });
-        const kv = startKVServer({ ...process, persister, maxRaftState: -1, runtime: process, engine });
+        const { me } = process;
+        const kv = startKVServer({
+          servers: process.servers,
+          me,
+          persister,
+          maxRaftState: -1,
+          runtime: process,
+          engine,
+        });
         process.serve(kv.service, kv.raft.service);
         this.#servers[process.me] = kv;
       },

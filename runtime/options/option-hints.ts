@@ -2,15 +2,7 @@
 // of the call, `known` lists its options, and `name` is what the user wrote.
 
 import { nearest, normalizeName } from "./checks.js";
-import {
-  CONDITIONS,
-  EXPLANATIONS,
-  FOREIGN_OPTIONS,
-  KVRAFT_OPTIONS,
-  MISPLACED,
-  NEVER_ABBREVIATED,
-  NEVER_IGNORED,
-} from "./option-names.js";
+import { ADVICE, CONDITIONS, EXPLANATIONS, FOREIGN_OPTIONS, KVRAFT_OPTIONS } from "./option-names.js";
 
 /** Maps each name that kvraft or another library uses, in normalized form, to the options that it may stand for. */
 const MEANINGS = new Map<string, readonly string[]>();
@@ -26,30 +18,23 @@ export function listOptions(known: readonly string[]): string {
   return known.length === 0 ? "it takes no options" : `valid options: ${known.join(", ")}`;
 }
 
-/** Returns what the call does instead, if `name` is an option of another call that this one seems to take. */
-export function adviceFor(call: string, name: string): string | undefined {
-  return MISPLACED.find((each) => each.call === call && each.options.includes(name))?.advice;
-}
+/** Returns what to write instead of `name`. */
+export function hintFor(call: string, name: string, known: readonly string[]): string {
+  const advice = ADVICE.find((each) => each.call === call && each.options.includes(name))?.advice;
+  if (advice !== undefined) return advice;
 
-/** Returns what to write instead of `name`, or undefined if the call loses nothing by ignoring it. */
-export function hintFor(call: string, name: string, known: readonly string[]): string | undefined {
   const meant = optionMeantBy(name, known);
   if (meant !== undefined) return suggest(call, name, meant, known);
 
-  // The call has no such option, so the name is refused only if ignoring it would do harm.
-  if (!isNeverIgnored(call, name)) return undefined;
   const isCondition = CONDITIONS.some((condition) => isSameName(condition, name));
-  return isCondition ? "for a conditional write, use putIf or a transaction" : listOptions(known);
+  return isCondition ? "for a conditional write, use putIf or a transaction" : `${listOptions(known)}. Leave it out`;
 }
 
 /** Returns the option in `known` that `name` probably stands for, if there is one. */
 function optionMeantBy(name: string, known: readonly string[]): string | undefined {
-  // An option that is never abbreviated still matches a name that is one letter shorter, which is a typo.
-  const matchable = known.filter((option) => !NEVER_ABBREVIATED.includes(option) || name.length >= option.length - 1);
-
   // A name that neither kvraft nor another library uses may be a typo or an abbreviation.
   const meanings = MEANINGS.get(normalizeName(name));
-  if (meanings === undefined) return nearest(name, matchable);
+  if (meanings === undefined) return nearest(name, known);
 
   const respelled = known.find((option) => isSameName(option, name));
   if (respelled !== undefined) return respelled;
@@ -57,7 +42,7 @@ function optionMeantBy(name: string, known: readonly string[]): string | undefin
   const translated = meanings.find((option) => known.includes(option));
   if (translated !== undefined) return translated;
 
-  return matchable.find((option) => normalizeName(option).startsWith(normalizeName(name)));
+  return known.find((option) => normalizeName(option).startsWith(normalizeName(name)));
 }
 
 /** Says "did you mean" only if renaming the option keeps its meaning. Otherwise it says what `meant` is. */
@@ -100,13 +85,4 @@ function isDuration(option: string): boolean {
 function isSynonym(name: string, option: string): boolean {
   const synonyms = EXPLANATIONS[option]?.synonyms ?? [];
   return synonyms.some((synonym) => isSameName(synonym, name));
-}
-
-/** Whether `NEVER_IGNORED` lists `name` for `call`, or an option that the name may stand for. */
-function isNeverIgnored(call: string, name: string): boolean {
-  const meanings = MEANINGS.get(normalizeName(name));
-  if (meanings === undefined) return false;
-
-  const isAsked = (option: string): boolean => isSameName(option, name) || meanings.includes(option);
-  return NEVER_IGNORED.some(({ options, calls }) => (calls === "all" || calls.includes(call)) && options.some(isAsked));
 }

@@ -1,6 +1,7 @@
 // @module-tag slow
-// No argument is dropped silently: every public call that takes options refuses a misspelling of each of them, a number
-// and a function. If you add such a call, check its options with `checkOptions`, and add a row to options-table.ts.
+// No argument is dropped silently: every public call that takes options refuses an unknown one, a misspelling of each
+// of them, a number and a function. If you add such a call, check its options with `checkOptions`, and add a row to
+// options-table.ts.
 
 import net from "node:net";
 
@@ -15,19 +16,6 @@ import { findCallsWithOptions } from "./option-calls.js";
 import { EXEMPT, TABLE, type Call } from "./options-table.js";
 
 const calls = findCallsWithOptions();
-
-/** 0.7.0 lacked these options and accepted their misspellings, which therefore cause a warning. */
-const WARNS: Record<string, string[]> = {
-  "Clerk.list": ["from"],
-  "Clerk.scan": ["from"],
-  "Transaction.list": ["from", "reverse"],
-  "Clerk.deleteRange": ["after"],
-  "Clerk.watch": ["exact"],
-  "Clerk.follow": ["exact"],
-  "Clerk.transaction": ["endAtReturn"],
-  sessionStore: ["minRenewalMs"],
-  checkLinearizable: ["missingAsEmpty"],
-};
 
 beforeAll(() => {
   // A call that drops its options falls back to its defaults, and those must not reach a real address.
@@ -59,26 +47,24 @@ test("the table has a row for each call that takes options, and no other", () =>
   expect(listed.sort(), "add the new call to options-table.ts").toEqual([...calls.keys()].sort());
 });
 
-test("every call refuses a number, a function and a misspelling of each of its options", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+test("every call refuses a number, a function, an unknown option and a misspelling of each of its options", async () => {
   const problems: string[] = [];
   for (const [name, prepare] of Object.entries(TABLE)) {
     const attempts = [
       { options: 5000, says: /^refused/ },
       { options: () => {}, says: /^refused/ },
+      { options: { whatever: 1 }, says: /^refused: .*\bwhatever\b/ },
       // The error must suggest the right name, which also shows that the call knows every option of its type.
       ...(calls.get(name) ?? []).map((option) => ({
         options: { [option + option.at(-1)]: 1 },
-        says: new RegExp(`^${WARNS[name]?.includes(option) ? "accepted.*did you mean" : "refused:"} .*\\b${option}\\b`),
+        says: new RegExp(`^refused: .*\\b${option}\\b`),
       })),
     ];
     await simulate({ seed: SEED }, async (runtime) => {
       const call = await prepare(runtime);
       for (const { options, says } of attempts) {
         const waiting = runtime.clock.sleep(100).then(() => "accepted, and still waiting");
-        warn.mockClear();
-        const result = await Promise.race([outcomeOf(call, options), waiting]);
-        const outcome = [result, ...warn.mock.calls.map(([message]) => message)].join("; ");
+        const outcome = await Promise.race([outcomeOf(call, options), waiting]);
         if (!says.test(outcome)) problems.push(`${name} with ${JSON.stringify(options) ?? "a function"}: ${outcome}`);
       }
     }).catch((error: unknown) => problems.push(`${name} cannot be prepared: ${String(error)}`));

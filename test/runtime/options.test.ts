@@ -1,13 +1,14 @@
 // @module-tag quick
 
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 
 import { Known } from "../../kvraft/client/arguments.js";
 import { startKVServer } from "../../kvraft/index.js";
 import { Network } from "../../labrpc/index.js";
-import { Persister } from "../../raft/index.js";
+import { makeRaft, Persister } from "../../raft/index.js";
 import {
   CALL_OPTIONS,
+  checkEveryOption,
   checkOptions,
   checkSettingNames,
   InvalidArgumentError,
@@ -21,21 +22,13 @@ const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
 const LIST = Known.list;
 const WATCH = ["signal", "from"];
 
-let warnings: unknown[];
-beforeEach(() => {
-  warnings = [];
-  vi.spyOn(process, "emitWarning").mockImplementation((message) => void warnings.push(message));
-});
-afterEach(() => void vi.restoreAllMocks());
-
 test("absent options, known names and undefined values pass", () => {
   class Settings {
     timeoutMs = 5;
   }
   for (const options of [undefined, {}, { ttlMs: 1 }, { ttl: undefined }, new Settings(), Object.create(null)]) {
-    checkOptions("put", options, PUT);
+    expect(() => checkOptions("put", options, PUT)).not.toThrow();
   }
-  expect(warnings).toEqual([]);
 });
 
 test.each([
@@ -68,22 +61,17 @@ test.each([
   ["delete", "value", "valid options"],
   ["deleteRange", "limit", "valid options"],
   ["get", "password", "valid options"],
-])("%s refuses %s, because ignoring it would lose something", (call, name, hint) => {
+])("%s refuses %s, for which it has no counterpart", (call, name, hint) => {
   expect(() => checkOptions(call, { [name]: 1 }, CALL_OPTIONS)).toThrow(`${call} has no option ${name}; ${hint}`);
 });
 
-test("one object of options serves put, get and delete, with one warning for each call that ignores a part", () =>
+test("a call that gets an option of another call changes nothing", () =>
   simulate({ seed: SEED }, async (runtime) => {
     await using kv = await openStore({ runtime });
     const options = { timeoutMs: 20_000, ttlMs: 60_000 };
-    for (let round = 0; round < 2; round++) {
-      await kv.put("session", "open", options);
-      expect(await kv.get("session", options)).toBe("open");
-      expect(await kv.delete("session", options)).toBe(true);
-    }
-    expect(warnings).toEqual(
-      ["get", "delete"].map((call) => expect.stringContaining(`${call} ignores the unknown option ttlMs`)),
-    );
+    await kv.put("session", "open", options);
+    await expect(kv.delete("session", options)).rejects.toThrow(/delete has no option ttlMs; .*Leave it out/);
+    expect(await kv.get("session")).toBe("open");
   }));
 
 test.each([
@@ -100,24 +88,9 @@ test.each([
   expect(() => checkOptions("put", options, PUT)).toThrow(`the options of put must be an object, not ${found}`);
 });
 
-test("any other name warns once per call, also in a simulation", async () => {
-  await simulate({ seed: SEED }, async () => {
-    for (const call of ["put", "put", "get"]) checkOptions(call, { requestId: 7 }, CALL_OPTIONS);
-  });
-  expect(warnings).toEqual([
-    "put ignores the unknown option requestId; valid options: signal, timeoutMs",
-    "get ignores the unknown option requestId; valid options: signal, timeoutMs",
-  ]);
-});
-
-test("the number of warnings is bounded, and names are still refused afterwards", async () => {
-  vi.resetModules();
-  const fresh = await import("../../runtime/options/options.js");
-  vi.resetModules();
-  for (let i = 0; i < 1000; i++) fresh.checkOptions("put", { [`extra${i}`]: 1 }, PUT);
-  expect(warnings).toHaveLength(100);
-  expect(warnings.at(-1)).toContain("Further unknown options are not reported");
-  expect(() => fresh.checkOptions("put", { ttl: 1 }, PUT)).toThrow("ttlMs");
+test("a call that can lose data also refuses an unknown name whose value is undefined", () => {
+  checkEveryOption("deleteRange", { signal: undefined }, Known.deleteRange);
+  expect(() => checkEveryOption("deleteRange", { befor: undefined }, Known.deleteRange)).toThrow("mean before?");
 });
 
 test("settings refuse every unknown name", () => {
@@ -137,7 +110,6 @@ test("options inside options are checked too", async () => {
   const config = { nodes: [{ id: 1, host: "127.0.0.1", port: 1 }], myid: 1 };
   expect(() => new PaxosNode(config, { dataDir: "data" } as never)).toThrow("put it in the configuration");
   expect(new PaxosNode(config, config as never).id).toBe(1);
-  expect(warnings).toEqual([]);
 });
 
 test("an RPC refuses a timeout, which it would ignore", async () => {
@@ -155,19 +127,12 @@ test("a controller in place of its signal is refused", () => {
   );
 });
 
-test("a simulated process can be spread into the options of a server", () =>
+test("makeRaft refuses the options of a service, and a service gives its engine none of them", () =>
   simulate({ seed: SEED }, async (runtime) => {
-    const started: unknown[] = [];
-    startCluster(runtime, {
-      servers: 1,
-      run: (process) => {
-        const options = { ...process, persister: new Persister(), maxRaftState: -1, runtime: process };
-        started.push(startKVServer(options));
-      },
-    });
-    await runtime.clock.sleep(1);
-    expect(started).toHaveLength(1);
-    expect(warnings).toEqual([]);
+    const ends = [new Network(runtime).makeEnd("a")];
+    const options = { servers: ends, me: 0, persister: new Persister(), maxRaftState: -1, runtime };
+    expect(() => makeRaft({ ...options, peers: ends })).toThrow("makeRaft has no option servers");
+    startKVServer({ ...options, engine: makeRaft }).kill();
   }));
 
 test("a version is refused where the write would ignore it", () => {
@@ -196,14 +161,16 @@ test.each([
 });
 
 test.each([
-  ["list", "form", LIST],
-  ["tx.list", "reserve", Known.listStep],
-  ["the deleteRange step of compare", "alter", Known.deleteRangeStep],
-  ["watch", "expect", [...WATCH, "exact"]],
-  ["watch", "EX", [...WATCH, "exact"]],
-])("%s only warns of %s, which 0.7.0 accepted", (call, name, known) => {
-  checkOptions(call, { [name]: 1 }, known);
-  expect(warnings).toEqual([expect.stringContaining(`ignores the unknown option ${name}`)]);
+  ["put", "condition", PUT, "use putIf"],
+  ["put", "requestId", PUT, "valid options: signal, timeoutMs, ttlMs, lease. Leave it out"],
+  ["list", "form", LIST, "did you mean from?"],
+  ["list", "skip", LIST, "pass the last key of the previous page as after"],
+  ["deleteRange", "exact", Known.deleteRange, "use delete(key)"],
+  ["deleteRange", "dryRun", Known.deleteRange, "use list or countKeys"],
+  ["transaction", "endAtReturn", CALL_OPTIONS, "remove it"],
+  ["openStore", "filename", ["dataDir"], "use dataDir, which is a directory"],
+])("%s refuses %s, and says what to do instead", (call, name, known, advice) => {
+  expect(() => checkOptions(call, { [name]: 1 }, known)).toThrow(advice);
 });
 
 test("a number in place of options is not taken for a bound", () => {
