@@ -141,6 +141,19 @@ export class RecalledError extends CompactedError {
   }
 }
 
+/**
+ * A watch begins beyond the store's next revision, so its `from` belongs to the history of another store. The remedy is
+ * the same as after a compaction. Code `COMPACTED`.
+ */
+export class FutureRevisionError extends CompactedError {
+  static override kvraftName = "FutureRevisionError";
+
+  constructor(call: string, wanted: number, next: number) {
+    super(call, wanted, next);
+    this.message = `${call}: revision ${wanted} lies in the future (the next is ${next}), as if the store was made anew; list the keys again, and watch from there`;
+  }
+}
+
 /** The leader has reached `maxWatches` watches and lock waiters. Existing ones continue. Code `TOO_MANY_WATCHES`. */
 export class TooManyWatchesError extends KvraftError {
   static override kvraftName = "TooManyWatchesError";

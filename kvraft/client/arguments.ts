@@ -24,11 +24,17 @@ export function checkKey(key: unknown, what = "key", wanted = "a string"): void 
 }
 
 export function checkValue(value: unknown): void {
-  if (!isBytes(value)) checkKey(value, "value", "a string or a Uint8Array");
+  if (isBytes(value)) return;
+  if (typeof value === "object" && value !== null) {
+    const problem = "a value must be a string or a Uint8Array, not object";
+    throw new InvalidArgumentError(`${problem}; to store it as JSON, use putJSON, or JSON.stringify in other calls`);
+  }
+  checkKey(value, "value", "a string or a Uint8Array");
 }
 
 const KEY_OPTIONS = [...CALL_OPTIONS, "onRevision"];
 const LIFETIME_OPTIONS = ["ttlMs", "lease", "keepTtl"];
+const INCREMENT_OPTIONS = ["atLeast", "atMost", "ttlMs"];
 export const BOUNDS = ["from", "after", "before"] as const;
 const RANGE_OPTIONS = ["limit", ...BOUNDS, "reverse", "keysOnly"];
 
@@ -41,7 +47,8 @@ export const Known = {
   key: KEY_OPTIONS,
   put: [...KEY_OPTIONS, ...LIFETIME_OPTIONS],
   putStep: LIFETIME_OPTIONS,
-  increment: [...KEY_OPTIONS, "ttlMs"],
+  increment: [...KEY_OPTIONS, ...INCREMENT_OPTIONS],
+  incrementStep: INCREMENT_OPTIONS,
   transaction: [...KEY_OPTIONS, "endAtReturn"],
   list: [...KEY_OPTIONS, ...RANGE_OPTIONS, "at", "withTtl"],
   listStep: RANGE_OPTIONS,

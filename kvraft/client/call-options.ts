@@ -17,33 +17,26 @@ export interface KvCallOptions extends CallOptions {
 export interface RangeOptions {
   /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
   readonly limit?: number;
-  /**
-   * Starts the range at this key (inclusive). Like every bound, it is a whole key, including the prefix.
-   *
-   * Pass a string; any other value is ignored. The type is `any`, so that your own options type can extend this one
-   * even if it has a different `from`. To have the type checked, wrap the options in `listOptions`.
-   */
-  // oxlint-disable-next-line typescript/no-explicit-any -- programs extend this type with a `from` of their own
-  readonly from?: any;
+  /** Starts the range at this key (inclusive). Like every bound, it is a whole key, including the prefix. */
+  readonly from?: string | undefined;
   /** Starts the range after this key (exclusive). To get the next page, pass the last key of the previous page. */
   readonly after?: string;
   /** Ends the range before this key (exclusive). */
   readonly before?: string;
-  /**
-   * If `true`, returns the keys in descending order; see `ListOptions.reverse`. Here the type is `any`, for the same
-   * reason as that of `from`.
-   */
-  // oxlint-disable-next-line typescript/no-explicit-any -- programs extend this type with a `reverse` of their own
-  readonly reverse?: any;
+  /** Returns the keys in descending order; see `ListOptions.reverse`. */
+  readonly reverse?: boolean | undefined;
   /** Omits the values: each entry's `value` is `""`. */
   readonly keysOnly?: boolean;
 }
 
-/** Options that narrow a delete of the keys with a prefix. Each is a whole key, with the prefix. */
+/**
+ * Options that narrow a delete of the keys with a prefix. Each is a whole key, with the prefix. A bound that is named
+ * but undefined or empty is refused, because the delete would otherwise cover more keys.
+ */
 export interface DeleteBounds {
   /** Deletes only this key and greater ones. */
   from?: string;
-  /** Deletes only keys greater than this one. It must not be empty, and cannot be combined with the option `from`. */
+  /** Deletes only keys greater than this one. It cannot be combined with the option `from`. */
   after?: string;
   /** Deletes only keys less than this one. */
   before?: string;
@@ -57,7 +50,7 @@ export interface ListOptions extends KvCallOptions, RangeOptions {
    * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so
    * the last key of a page still leads to the next page. It needs cluster version 3.
    */
-  readonly reverse?: boolean;
+  readonly reverse?: boolean | undefined;
   /**
    * Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version
    * 3.
@@ -65,8 +58,16 @@ export interface ListOptions extends KvCallOptions, RangeOptions {
   readonly withTtl?: boolean;
 }
 
-/** Options of `Clerk.increment`. */
-export interface IncrementOptions extends KvCallOptions {
+/** The sums that an increment may store. */
+export interface IncrementBounds {
+  /** The lowest sum that is allowed. */
+  readonly atLeast?: number | undefined;
+  /** The highest sum that is allowed. */
+  readonly atMost?: number | undefined;
+}
+
+/** Options of `Clerk.increment`. Its bounds need cluster version 5. */
+export interface IncrementOptions extends KvCallOptions, IncrementBounds {
   /**
    * The TTL of the counter, if this call creates it. An existing key keeps its own TTL, or none. It needs cluster
    * version 3.

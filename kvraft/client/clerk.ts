@@ -31,8 +31,9 @@ import { entryOfResult, type Changes, type Entry } from "../entry.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known } from "./arguments.js";
+import { incrementWithinBounds } from "./bounded-increment.js";
 import { sizeOf } from "./request-size.js";
-import { spanOfBounds, warnOfBounds, type ReadBounds } from "./ranges/bounds.js";
+import { spanOfBounds, type ReadBounds } from "./ranges/bounds.js";
 import { countSpan } from "./ranges/count.js";
 import type {
   DeleteBounds,
@@ -57,7 +58,7 @@ import { compare, type Comparison, type TxnOp, type TxnResult } from "./transact
 import { SharedContention } from "./transactions/shared-contention.js";
 import { FinalCommits } from "./transactions/final-commits.js";
 import type { Clerk } from "./contract.js";
-import { exactSource, follow, isExact, type Followed, type FollowOptions } from "./watches/follow.js";
+import { exactSource, follow, type Followed, type FollowOptions } from "./watches/follow.js";
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
 import { ReadForwarder } from "./forwarding/read-forwarding.js";
 import { deleteRange } from "./ranges/delete-range.js";
@@ -189,7 +190,7 @@ export class PlainClerk implements Clerk {
   }
 
   async putJSON(key: string, value: unknown, options?: PutOptions): Promise<void> {
-    await this.#put("putJSON", key, toJson("putJSON", value, this.runtime), options);
+    await this.#put("putJSON", key, toJson("putJSON", value), options);
   }
 
   async increment(key: string, by = 1, options: IncrementOptions = {}): Promise<number> {
@@ -197,6 +198,9 @@ export class PlainClerk implements Clerk {
     if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
     // These are the command's last fields: `[lease, ttlMs]`, or none without a TTL.
     const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newTtlLeaseId);
+    const hasBounds = options.atLeast !== undefined || options.atMost !== undefined;
+    if (hasBounds) return await incrementWithinBounds(this.client, key, by, lifetime, options);
+
     const { clock } = this.runtime;
     const beganAt = clock.now();
 
@@ -279,12 +283,10 @@ export class PlainClerk implements Clerk {
     prefix: string,
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
-    warnOfBounds(this.runtime, "list", prefix, options);
     return await list(this.client, this.runtime.clock, prefix, options);
   }
 
   scan(prefix: string, options: ListOptions = {}): AsyncIterable<Entry> {
-    warnOfBounds(this.runtime, "scan", prefix, options);
     return scan(this.client, prefix, options);
   }
 
@@ -418,6 +420,7 @@ export class PlainClerk implements Clerk {
   watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
     checkKey(prefix);
     checkCount("from", options.from ?? 0);
+    checkFlag("exact", options.exact ?? false);
     checkFlag("progress", options.progress ?? false);
     return this.#watches.watch(prefix, options);
   }
@@ -426,10 +429,10 @@ export class PlainClerk implements Clerk {
     checkKey(prefix);
     const { coalesce, exact, signal } = givenOptions ?? {};
     checkFlag("coalesce", coalesce ?? false);
+    checkFlag("exact", exact ?? false);
 
     // `follow` lists and watches through `source`, which covers either the one key or all keys with the prefix.
-    // `isExact` takes the runtime in order to warn of an option of the wrong type.
-    const source = isExact(this.runtime, exact) ? exactSource(this.#tracedClerk()) : this.#lockStore;
+    const source = exact === true ? exactSource(this.#tracedClerk()) : this.#lockStore;
     return follow(source, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
 
@@ -478,7 +481,6 @@ export class PlainClerk implements Clerk {
   /** Counts a range on the server. */
   async countKeys(prefix: string, options: CallOptions & ReadBounds): Promise<number> {
     const span = spanOfBounds(prefix, options);
-    warnOfBounds(this.runtime, "countKeys", prefix, options);
     return await countSpan(this.client, this.runtime.clock, span, options);
   }
 

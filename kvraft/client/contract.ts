@@ -90,8 +90,8 @@ export interface Clerk {
    */
   getJSON<T = unknown>(key: string, options?: KvCallOptions): Promise<T | null>;
   /**
-   * Sets the key to `JSON.stringify(value)`. It refuses a Promise, Map or Set anywhere in the value, which would become
-   * `{}`. It warns of other objects whose contents JSON leaves out, such as an Error or Headers.
+   * Sets the key to `JSON.stringify(value)`. It refuses a value that holds an object whose contents JSON drops, such as
+   * a Promise, Map, Set, Error or Headers.
    *
    * @example
    * ```ts
@@ -104,13 +104,15 @@ export interface Clerk {
    * absent key counts as 0, and a key keeps its TTL or lease. In cluster version 1 it runs as a transaction, which is
    * slower and, like a put, makes the key permanent. With `ttlMs`, a counter that this call creates expires after that
    * time.
-   * @throws NotIntegerError if the key holds anything else.
+   * @throws OutOfBoundsError if the sum would be below `atLeast` or above `atMost`. The key then stays as it is.
+   * @throws NotIntegerError if the key holds anything but an integer.
    * @throws OverflowError if the sum is not a safe integer.
    *
    * @example
    * ```ts
    * console.log("visit number", await clerk.increment("visits"));
    * if ((await clerk.increment("rate/ada", 1, { ttlMs: 60_000 })) > 100) console.log("too many requests this minute");
+   * console.log("seat number", await clerk.increment("seats/taken", 1, { atMost: 40 }));
    * ```
    */
   increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
@@ -287,7 +289,8 @@ export interface Clerk {
    * Yields every change to the keys that start with `prefix`, exactly once and in order, with one item per revision.
    * The watch resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the
    * next one. Leaving the loop ends it, and closing the clerk ends the loop without an error.
-   * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted.
+   * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted, or if `from` lies
+   * beyond the next revision of the store.
    * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does,
    * or `exact` is set.
    *

@@ -1,32 +1,30 @@
 // Converts the values of `putJSON` and `getJSON` to and from JSON.
 
-import { InvalidArgumentError, type Runtime } from "../../runtime/index.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import { NotJsonError } from "../errors.js";
-import { warnOnce } from "./warn-once.js";
 
-/**
- * Converts a value to JSON, and guards against objects whose contents JSON would silently drop. A Promise, Map or Set
- * is refused. Others, such as an Error, only cause a warning, because existing programs may rely on storing them.
- * @throws InvalidArgumentError if JSON cannot represent the value.
- */
-export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "warn">): string {
-  const checkPart = (_key: string, part: unknown): unknown => {
-    refuseOpaque(part);
-    const warning = describeLoss(part);
-    if (warning !== undefined) warnOnce(runtime, /* topic: */ warning, `${call} ${warning}`);
-    return part;
-  };
+/** What to do with an object of each built-in type whose contents JSON drops. */
+const LOSSES: Readonly<Record<string, string>> = {
+  Promise: "a Promise would become {}, so await it",
+  Map: "a Map would become {}, so use Object.fromEntries(map)",
+  Set: "a Set would become {}, so use [...set]",
+  Error: "an Error would lose its name, message and stack, so copy those into a plain object",
+};
+/** JSON keeps the contents of these types, even if they have no fields. */
+const KEPT_TYPES = /^(Object|String|Number|Boolean|\w*Array)$/;
 
+/** @throws InvalidArgumentError if JSON cannot represent the value, or would drop the contents of an object in it. */
+export function toJson(call: string, value: unknown): string {
   try {
     const text = JSON.stringify(value) as string | undefined;
     if (text !== undefined) {
       // A replacer is slow, so it runs in a second pass, and only if something may have lost its contents.
       const mayHaveLostContents = text.includes("{}") || hasError(value);
-      return mayHaveLostContents ? JSON.stringify(value, checkPart) : text;
+      return mayHaveLostContents ? JSON.stringify(value, refuseLoss) : text;
     }
   } catch (error) {
-    // The error comes from `refuseOpaque`, or from `JSON.stringify` itself, as for a cycle or a bigint.
+    // The error comes from `refuseLoss`, or from `JSON.stringify` itself, as for a cycle or a bigint.
     throw cannotConvert(call, error instanceof Error ? error.message : String(error));
   }
 
@@ -38,36 +36,29 @@ function cannotConvert(call: string, why: string): InvalidArgumentError {
   return new InvalidArgumentError(`${call} cannot convert the value to JSON (${why}); pass plain data`);
 }
 
+/** Returns an object's built-in type, such as "Map". Unlike `instanceof`, it works for objects of another realm. */
+const typeOf = (value: object): string => Object.prototype.toString.call(value).slice("[object ".length, -1);
+
 /**
- * Whether a value or one of its fields is an Error. Searching the JSON for `{}` does not find every Error: one with a
+ * Whether a value without cycles holds an Error. Searching the JSON for `{}` does not find every Error: one with a
  * `code` becomes `{"code":...}`, and still loses its message.
  */
 function hasError(value: unknown): boolean {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
-  return value instanceof Error || Object.values(value).some((field) => field instanceof Error);
+  if (typeof value !== "object" || value === null || "toJSON" in value) return false;
+  if (Array.isArray(value)) return value.some(hasError);
+  const isError = value.constructor !== Object && typeOf(value) === "Error";
+  return isError || Object.values(value).some(hasError);
 }
 
-/** Describes what `JSON.stringify` loses of a built-in object that keeps its contents in no enumerable fields. */
-function describeLoss(value: unknown): string | undefined {
-  if (typeof value !== "object" || value === null) return undefined;
-  if (value instanceof Error) {
-    return "stores an Error without its name, message and stack; copy those into a plain object";
-  }
-  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
-  const isPlainData = ["Object", "Array", "String", "Number", "Boolean"].includes(type);
-  if (isPlainData) return undefined;
-  const hasEnumerableFields = Object.keys(value).length > 0;
-  if (hasEnumerableFields) return undefined;
+/** A replacer for `JSON.stringify`. It throws for a built-in object that keeps its contents in no enumerable fields. */
+function refuseLoss(_key: string, value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  const type = typeOf(value);
+  if (Object.hasOwn(LOSSES, type)) throw new TypeError(LOSSES[type]);
+  if (KEPT_TYPES.test(type) || Object.keys(value).length > 0) return value;
 
-  const advice = "entries" in value ? "use Object.fromEntries(value)" : "convert it to plain data";
-  return `stores an object of type ${type} as {}; ${advice}`;
-}
-
-/** Refuses the objects that `JSON.stringify` would turn into `{}`, and that kvraft has never accepted. */
-function refuseOpaque(value: unknown): void {
-  if (value instanceof Promise) throw new TypeError("a Promise would become {}, so await it");
-  if (value instanceof Map) throw new TypeError("a Map would become {}, so use Object.fromEntries(map)");
-  if (value instanceof Set) throw new TypeError("a Set would become {}, so use [...set]");
+  const advice = "entries" in value ? ", so use Object.fromEntries(value)" : "";
+  throw new TypeError(`an object of type ${type} would become {}${advice}`);
 }
 
 /** @throws NotJsonError, which does not quote the value, because it may be a secret. */

@@ -2,7 +2,7 @@
 // Every call on a range selects the same keys as a filter on a sorted array.
 
 import * as fc from "fast-check";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 
 import { openStore } from "../../server/index.js";
 import { simulate } from "../../sim/index.js";
@@ -13,11 +13,11 @@ const keysOf = (entries) => entries.map(({ key }) => key);
 
 // The last two sort differently as UTF-8 and as UTF-16.
 const key = fc.string({ unit: fc.constantFrom("a", "b", "\0", "\uffff", "💩"), minLength: 1, maxLength: 2 });
-const bound = fc.oneof(key, key, fc.constantFrom(null, ""), fc.constant(undefined), fc.constant(undefined));
+const bound = fc.oneof(key, key, fc.constantFrom(null, ""), fc.constant(undefined));
 const example = fc.record({
   keys: fc.uniqueArray(key, { minLength: 5, maxLength: 20 }),
   prefix: fc.constantFrom("", "", "a"),
-  bounds: fc.record({ from: bound, after: bound, before: bound }),
+  bounds: fc.record({ from: bound, after: bound, before: bound }, { requiredKeys: [] }),
   limit: fc.constantFrom(0, 1, 3, Infinity),
   added: key,
   removed: key,
@@ -34,11 +34,14 @@ function select(keys, prefix, { from, after, before, reverse = false, limit = 0 
     .slice(0, limit || Infinity);
 }
 
+const lacksPrefix = (prefix, bounds) => Object.values(bounds).some((each) => each && !each.startsWith(prefix));
+const isAscending = ({ from, after, before }) =>
+  [from, after].some((each) => each && before && order(each, before) < 0);
+
 const fill = (kv, keys) => kv.compare([], [["deleteRange", ""], ...keys.map((each) => ["put", each, ""])]);
 
 async function forExamples(check): Promise<void> {
-  using _ = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  const examples = fc.sample(example, { seed: SEED, numRuns: byDepth(300, 5000) });
+  const examples = fc.sample(example, { seed: SEED, numRuns: byDepth(500, 8000) });
   await simulate({ seed: SEED }, async (runtime) => {
     const kv = await openStore({ runtime });
     for (const each of examples) {
@@ -51,6 +54,11 @@ async function forExamples(check): Promise<void> {
 test.each([false, true])("list, scan and tx.list, with reverse: %s", (reverse) =>
   forExamples(async (kv, { keys, prefix, bounds, limit, added, removed }) => {
     const options = { ...bounds, limit, reverse };
+    if (lacksPrefix(prefix, bounds) || (reverse && isAscending(bounds))) {
+      await expect(kv.list(prefix, options)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+      return;
+    }
+
     const wanted = select(keys, prefix, options);
     expect(keysOf((await kv.list(prefix, options)).entries)).toEqual(wanted);
     const scanned = [];
@@ -81,8 +89,8 @@ const DELETES = {
 test.each(Object.keys(DELETES))("%s deletes those keys, or refuses doubtful bounds", (name) =>
   forExamples(async (kv, { keys, prefix, bounds }) => {
     const { from, after } = bounds;
-    const isRefused =
-      Object.values(bounds).includes(null) || after === "" || (from !== undefined && after !== undefined);
+    const isMissing = Object.values(bounds).some((each) => !each);
+    const isRefused = isMissing || lacksPrefix(prefix, bounds) || (from !== undefined && after !== undefined);
     const deleted = isRefused ? [] : select(keys, prefix, bounds);
     const outcome = await DELETES[name](kv, prefix, bounds).catch(({ code }) => code);
     expect(outcome).toBe(isRefused ? "INVALID_ARGUMENT" : deleted.length);

@@ -5,6 +5,7 @@ import type { Runtime } from "../../../runtime/index.js";
 import { JOBS, LOCKS, OpKind } from "../../commands.js";
 import { show } from "../../errors.js";
 import { prefixEnd } from "../../keys.js";
+import { Known } from "../arguments.js";
 import { spanToDelete } from "./bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, requestOptionsOf, submit, type StoreClient } from "../calls.js";
@@ -31,7 +32,7 @@ export async function deleteRange(
   options: KvCallOptions & DeleteBounds,
 ): Promise<number> {
   const name = "deleteRange";
-  const [, from, before] = spanToDelete(runtime, name, prefix, options);
+  const [, from, before] = spanToDelete(name, prefix, options, Known.deleteRange);
   const cuts = cutsOf(prefix, from, before);
   // The call is ordered with this clerk's other calls on any key under the prefix.
   const touched = { keys: [], prefixes: [prefix] };

@@ -20,7 +20,7 @@ import { entryOf, type Entry } from "../../entry.js";
 import { CompactedError, RecalledError } from "../../errors.js";
 import { dependsOnOrder } from "../../keys.js";
 import { checkCount, checkFlag } from "../arguments.js";
-import { boundsOfRead, keyAfter, spanOfBounds } from "./bounds.js";
+import { keyAfter, spanOfBounds } from "./bounds.js";
 import type { ListOptions } from "../call-options.js";
 import { requestOptionsOf, query, remainingOptionsOf, type StoreClient } from "../calls.js";
 import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
@@ -84,7 +84,7 @@ export function rangeOf(prefix: string, options: ListOptions): Range {
   checkFlag("keysOnly", keysOnly);
   checkFlag("reverse", reverse);
   checkFlag("withTtl", withTtl);
-  const span = spanOfBounds(prefix, boundsOfRead(options), reverse);
+  const span = spanOfBounds(prefix, options, reverse);
   return { span, limit, keysOnly, flags: (reverse ? ListFlag.reverse : 0) | (withTtl ? ListFlag.withTtl : 0) };
 }
 

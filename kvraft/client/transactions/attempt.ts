@@ -12,7 +12,7 @@ import { checkArguments, checkKey, checkValue, Known } from "../arguments.js";
 import type { DeleteBounds, RangeOptions } from "../call-options.js";
 import { textOf } from "../calls.js";
 import { fromJson, toJson } from "../json.js";
-import { spanToDelete, warnOfBounds } from "../ranges/bounds.js";
+import { spanToDelete } from "../ranges/bounds.js";
 import { rangeOf } from "../ranges/ranges.js";
 import { putOf, type Lifetime } from "../values.js";
 import { commit } from "./commit.js";
@@ -143,7 +143,6 @@ export class Attempt implements Transaction {
     // Of the flags of a list, a transaction supports only `reverse`.
     const flags = range.flags & ListFlag.reverse;
     const isReverse = flags === ListFlag.reverse;
-    warnOfBounds(this.#host.runtime, "tx.list", prefix, options);
 
     // As in `entry`, writes that are made during the read do not show.
     const written = writtenKeysIn(this.#writes, span);
@@ -179,7 +178,7 @@ export class Attempt implements Transaction {
 
   putJSON(key: string, value: unknown, options?: Lifetime, ...surplus: unknown[]): void {
     checkArguments("tx.putJSON", options, Known.putStep, surplus);
-    this.put(key, toJson("tx.putJSON", value, this.#host.runtime), options);
+    this.put(key, toJson("tx.putJSON", value), options);
   }
 
   delete(key: string, ...surplus: unknown[]): void {
@@ -203,7 +202,7 @@ export class Attempt implements Transaction {
   [Internal.bufferRangeDelete](prefix: string, bounds: DeleteBounds): boolean {
     if (!(#writes in this)) return false;
     this.#checkKeyAndOpen(prefix);
-    const span = spanToDelete(this.#host.runtime, "deleteRangeOnCommit", prefix, bounds);
+    const span = spanToDelete("deleteRangeOnCommit", prefix, bounds, Known.deleteRangeStep);
     this.#write(prefix, [OpKind.deleteRange, ...span]);
     return true;
   }

@@ -16,7 +16,6 @@ import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, requestOptionsOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
 import { newLeaseId } from "../ids.js";
 import { copyIfBytes, putOf, type Lifetime } from "../values.js";
-import { warnOnce } from "../warn-once.js";
 
 /**
  * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`,
@@ -65,7 +64,6 @@ export async function compare(
   if (!isWriteOp(op)) throwForInvalidLists(comparisons, then, otherwise);
   checkTransactionBytes(op);
   const [, conditions, thenOps, otherwiseOps] = op;
-  warnOfOrderedValues(runtime, comparisons);
 
   const ops = [...thenOps, ...otherwiseOps];
   const sent = submit(client, op, requestOptionsOf(name, options, /* key: */ undefined, spanOf(conditions, ops)));
@@ -80,23 +78,6 @@ export async function compare(
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);
   return { ok, revision, results: results.map(resultOf) };
-}
-
-/** The types rule out `<` and `>` on a value, but JavaScript programs can pass them, and the servers accept them. */
-function warnOfOrderedValues(runtime: Runtime, comparisons: readonly Comparison[]): void {
-  for (const [key, field, relation] of comparisons) {
-    if (field !== "value" || !isOrdering(relation)) continue;
-    warnOnce(
-      runtime,
-      "an ordered value",
-      `compare tests the value of ${show(key)} with "${relation}", which is always false, because values can only be ` +
-        'compared with "=" and "!=". To keep a number within bounds, use incrementOnCommit with atLeast or atMost',
-    );
-  }
-}
-
-function isOrdering(relation: Relation): boolean {
-  return relation === "<" || relation === ">";
 }
 
 function usageError(): InvalidArgumentError {
@@ -128,11 +109,7 @@ function throwForInvalidLists(
 function checkComparison([key, field, relation, operand]: Comparison, place: string): void {
   checkKey(key, `key in ${place}`);
   checkChoice(`the field in ${place}`, field, ["version", "created", "modified", "value"]);
-  // "<" and ">" are never the fault: they are valid for numbers, and for a value they only cause a warning. The choices
-  // below are those that the error recommends.
-  if (!isOrdering(relation)) {
-    checkChoice(`the relation in ${place}`, relation, field === "value" ? ["=", "!="] : ["=", "!=", "<", ">"]);
-  }
+  checkChoice(`the relation in ${place}`, relation, field === "value" ? ["=", "!="] : ["=", "!=", "<", ">"]);
   if (field !== "value") {
     if (!isCount(operand)) throw mustBe(`the operand in ${place}`, "a non-negative integer", operand);
   } else if (operand !== null && !isBytes(operand)) {
@@ -154,7 +131,18 @@ function checkChoice(what: string, found: string, choices: readonly string[]): v
 function conditionOf(comparison: Comparison): Condition {
   checkSurplus("a comparison of compare", comparison.slice(4));
   const [key, field, relation, operand] = comparison;
+  if (field === "value") refuseOrdering(key, relation);
   return [key, Field[field], relation, copyIfBytes(operand)];
+}
+
+/** The types rule out `<` and `>` on a value, but JavaScript programs can pass them. Servers would find them false. */
+function refuseOrdering(key: string, relation: Relation): void {
+  if (relation !== "<" && relation !== ">") return;
+  checkKey(key);
+  throw new InvalidArgumentError(
+    `compare cannot test the value of ${show(key)} with "${relation}", only with "=" and "!="; use a ` +
+      "transaction, or to keep a number within bounds, increment with atLeast or atMost",
+  );
 }
 
 /** Encodes an operation for the store. Any elements beyond those of its kind are checked like surplus arguments. */
@@ -181,7 +169,7 @@ function operationOf(op: TxnOp, runtime: Runtime): TransactionOp {
     case "deleteRange": {
       const [, prefix, bounds, ...surplus] = op;
       checkArguments(call, bounds, Known.deleteRangeStep, surplus);
-      return [OpKind.deleteRange, ...spanToDelete(runtime, call, prefix, bounds ?? {})];
+      return [OpKind.deleteRange, ...spanToDelete(call, prefix, bounds ?? {}, Known.deleteRangeStep)];
     }
     case "get": {
       const [, key, ...surplus] = op;

@@ -10,26 +10,22 @@
 //
 // Each method returns false if `this` is only a wrapper of a `tx`, such as a proxy. Its caller then throws.
 
-import { Internal, InvalidArgumentError, mustBe, visibleJson } from "../../../runtime/index.js";
+import { checkEveryOption, Internal, InvalidArgumentError, mustBe } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
-import { BOUNDS } from "../arguments.js";
-import type { DeleteBounds } from "../call-options.js";
+import { Known } from "../arguments.js";
+import { encodeBounds } from "../bounded-increment.js";
+import type { DeleteBounds, IncrementBounds } from "../call-options.js";
 import { checkTtl } from "../leases/lease.js";
 import type { Attempt } from "./attempt.js";
 import type { Transaction } from "./interfaces.js";
 
 /** Options of `incrementOnCommit`. */
-export interface IncrementOnCommitOptions {
-  /** The lowest sum that is allowed. */
-  readonly atLeast?: number | undefined;
-  /** The highest sum that is allowed. */
-  readonly atMost?: number | undefined;
+export interface IncrementOnCommitOptions extends IncrementBounds {
   /** The TTL of the counter, if this increment creates it. An existing key keeps its own TTL, or none. */
   readonly ttlMs?: number | undefined;
 }
 
 const NAME = "incrementOnCommit";
-const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (keyof IncrementOnCommitOptions)[];
 
 /**
  * Adds `by` to a key's integer when the transaction commits, as `Clerk.increment` would. It reads nothing, so any
@@ -67,16 +63,10 @@ export function incrementOnCommit(
 ): void {
   checkSurplus(NAME, surplus);
   if (!Number.isSafeInteger(by)) throw mustBe(`the amount of ${NAME}`, "a safe integer", by);
-  const {
-    atLeast = -Infinity,
-    atMost = Infinity,
-    ttlMs,
-  } = knownOptions(NAME, options ?? {}, OPTIONS, /* example: */ "{ atLeast: 0 }");
+  checkEveryOption(NAME, options ?? undefined, Known.incrementStep);
+  const ttlMs = options?.ttlMs;
   if (ttlMs !== undefined) checkTtl(ttlMs);
-  const bounds = [boundOf("atLeast", atLeast, -Infinity), boundOf("atMost", atMost, Infinity)] as const;
-  if (atLeast > atMost) {
-    throw new InvalidArgumentError(`${NAME}: atLeast (${atLeast}) is above atMost (${atMost}); swap them`);
-  }
+  const bounds = encodeBounds(NAME, options ?? {});
 
   const bufferIncrement = prototypeOf(tx)?.[Internal.bufferIncrement];
   const isBuffered = bufferIncrement?.call(tx, [key, by, ...bounds], ttlMs);
@@ -111,7 +101,8 @@ export function deleteRangeOnCommit(
 ): void {
   const name = "deleteRangeOnCommit";
   checkSurplus(name, surplus);
-  const bounds = knownOptions(name, options ?? {}, BOUNDS, /* example: */ '{ before: "logs/2026" }');
+  const bounds = options ?? {};
+  checkEveryOption(name, bounds, Known.deleteRangeStep);
 
   const bufferRangeDelete = prototypeOf(tx)?.[Internal.bufferRangeDelete];
   const isBuffered = bufferRangeDelete?.call(tx, prefix, bounds);
@@ -131,28 +122,4 @@ function notATransaction(call: string): Error {
  */
 function prototypeOf(tx: unknown): Partial<Attempt> | null {
   return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;
-}
-
-/**
- * Throws for any unknown option, although other calls mostly just warn. Ignoring one would do harm here. A program that
- * writes `min` for `atLeast` would sell what is not in stock, and one that expects a watch's option `exact` to work
- * here would delete a whole range instead of one key.
- */
-function knownOptions<T extends object>(call: string, options: T, known: readonly string[], example: string): T {
-  if (typeof options !== "object" || Array.isArray(options)) {
-    throw mustBe(`the options of ${call}`, `an object such as ${example}`, options);
-  }
-  for (const name in options) {
-    if (!known.includes(name)) {
-      throw new InvalidArgumentError(`${call} has no option ${visibleJson(name)}; it takes ${known.join(", ")}`);
-    }
-  }
-  return options;
-}
-
-/** Encodes a bound as an integer, or as null if it equals `none`, the infinity that means no bound. */
-function boundOf(name: string, bound: number, none: number): number | null {
-  if (bound === none) return null;
-  if (Number.isSafeInteger(bound)) return bound;
-  throw mustBe(name, "a safe integer", bound);
 }

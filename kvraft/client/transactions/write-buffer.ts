@@ -154,12 +154,16 @@ export function valueAfter(writes: readonly Write[], stored: Value | undefined):
 }
 
 /** Returns the error for a refused increment. The refusal names the increment by its position in `writes`. */
-export function errorOfIncrement(writes: readonly Write[], [why, position, found]: IncrementRefusal): KvraftError {
+export function errorOfIncrement(
+  writes: readonly Write[],
+  [why, position, found]: IncrementRefusal,
+  call = "transaction",
+): KvraftError {
   const [, key, by, atLeast, atMost] = writes[position] as IncrementStep;
-  if (why === Refused.notInteger) return new NotIntegerError("transaction", key);
-  if (why === Refused.overflow) return new OverflowError("transaction", key);
+  if (why === Refused.notInteger) return new NotIntegerError(call, key);
+  if (why === Refused.overflow) return new OverflowError(call, key);
 
   const isTooLow = atLeast !== null && found + by < atLeast;
   const bound = isTooLow ? atLeast : (atMost as number);
-  return new OutOfBoundsError("transaction", key, found, by, bound);
+  return new OutOfBoundsError(call, key, found, by, bound);
 }

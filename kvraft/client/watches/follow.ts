@@ -1,12 +1,11 @@
 // `Clerk.follow`: keeps a local copy of the keys with a prefix, from a list and a watch (list-and-watch.ts). "The loop"
 // in this file is the program's `for await` loop over the result.
 
-import { abortingOnReturn, KeyMap, type Runtime } from "../../../runtime/index.js";
+import { abortingOnReturn, KeyMap } from "../../../runtime/index.js";
 import type { Value } from "../../commands.js";
 import type { Change, Changes, Entry } from "../../entry.js";
 import type { KvCallOptions } from "../call-options.js";
 import { copyIfBytes } from "../values.js";
-import { warnOnce } from "../warn-once.js";
 import { listAndWatch, type Received, type Source } from "./list-and-watch.js";
 
 /**
@@ -27,11 +26,9 @@ export interface FollowOptions {
   readonly coalesce?: boolean | undefined;
   /**
    * If `true`, follows only the key that equals the prefix: "users/1", but not "users/10". As in a watch, the traffic
-   * of changes and the required rights are those of the whole prefix. Any other value counts as
-   * `false`.
+   * of changes and the required rights are those of the whole prefix.
    */
-  // oxlint-disable-next-line typescript/no-explicit-any -- a program's subtype may declare `exact` with any type
-  readonly exact?: any;
+  readonly exact?: boolean | undefined;
   /**
    * An AbortSignal that ends the loop with an AbortError, or `undefined`.
    */
@@ -146,18 +143,6 @@ async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): 
 /** The methods of a Clerk with which `exact` follows one key. */
 interface KeyReader extends Pick<Source, "watch"> {
   entry(key: string, options: KvCallOptions): Promise<Entry | null>;
-}
-
-/**
- * Reads the option `exact`, and warns if it is no boolean. A function causes no warning, because the options may be an
- * instance of a program's class that has an unrelated method `exact()`.
- */
-export function isExact(runtime: Runtime, exact: unknown): boolean {
-  const type = typeof (exact ?? false);
-  if (type !== "boolean" && type !== "function") {
-    warnOnce(runtime, "the exact of follow", `follow ignores an exact of the type ${type}; pass true or false`);
-  }
-  return exact === true;
 }
 
 /**

@@ -70,7 +70,7 @@ test("a counter expires with its TTL", () =>
   }));
 
 test.each([
-  ["an unknown option", (tx) => incrementOnCommit(tx, "n", -1, { min: 0 }), 'no option "min"; it takes atLeast'],
+  ["an unknown option", (tx) => incrementOnCommit(tx, "n", -1, { min: 0 }), "no option min; valid options: atLeast"],
   ["an option of the Clerk's calls", (tx) => incrementOnCommit(tx, "n", 1, { timeoutMs: 5 }), "no option"],
   ["a fraction", (tx) => incrementOnCommit(tx, "n", 0.5), "a safe integer"],
   ["options in place of the amount", (tx) => incrementOnCommit(tx, "n", { atLeast: 0 }), "a safe integer"],

@@ -1,4 +1,5 @@
-// An option that is undefined is absent. One that is null is absent or refused, and never becomes text or a number.
+// An option that is undefined is absent, unless it is a bound of a delete. One that is null is absent or refused, and
+// never becomes text or a number.
 
 import { expect, test } from "vitest";
 
@@ -44,16 +45,13 @@ test.each(ROWS)("%s gives null and undefined no accidental meaning", async (name
   const absent = await outcomeOf(use, {});
   expect(absent).toMatch(/^\[/);
   for (const option of known) {
-    expect(await outcomeOf(use, { [option]: undefined }), option).toBe(absent);
-    let allowed = [absent, "INVALID_ARGUMENT"];
-    if (["from", "after", "before"].includes(option)) {
-      // Releases replay the history for `from: null`, so a program without a checkpoint may rely on that.
-      if (name === "watch") {
-        allowed = [await outcomeOf(use, { from: 1 })];
-      } else {
-        allowed = [name.includes("deleteRange") ? "INVALID_ARGUMENT" : absent];
-      }
-    }
+    const isBound = ["from", "after", "before"].includes(option);
+    const ifMissing = isBound && name.includes("deleteRange") ? "INVALID_ARGUMENT" : absent;
+    expect(await outcomeOf(use, { [option]: undefined }), option).toBe(ifMissing);
+
+    let allowed = isBound ? [ifMissing] : [absent, "INVALID_ARGUMENT"];
+    // A watch replays the history for `from: null`, so a program without a checkpoint misses nothing.
+    if (isBound && name === "watch") allowed = [await outcomeOf(use, { from: 1 })];
     expect(allowed, option).toContain(await outcomeOf(use, { [option]: null }));
   }
 });

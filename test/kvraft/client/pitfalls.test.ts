@@ -1,4 +1,6 @@
 // Calls that would lose something silently, or fail without saying why.
+import { runInNewContext } from "node:vm";
+
 import { expect, test } from "vitest";
 
 import { makeClerk, type Clerk } from "../../../kvraft/index.js";
@@ -12,17 +14,44 @@ const story = (tell: (clerk: Clerk, warnings: string[]) => Promise<void>) => () 
   });
 
 test(
-  "putJSON warns once of each kind of object whose contents it loses",
-  story(async (clerk, warnings) => {
-    for (const plain of [{}, { empty: {}, list: [], at: new Date(0) }]) await clerk.putJSON("k", plain);
-    expect(warnings).toEqual([]);
-    await clerk.putJSON("k", { error: Object.assign(new Error("lost"), { code: 5 }) });
-    for (const value of [new Error("lost"), [new Headers({ a: "b" })], /x/]) await clerk.putJSON("k", value);
-    expect(warnings).toEqual([
-      expect.stringContaining("an Error without its name"),
-      "putJSON stores an object of type Headers as {}; use Object.fromEntries(value)",
-      expect.stringContaining("RegExp"),
-    ]);
+  "putJSON refuses each kind of object whose contents it would lose",
+  story(async (clerk) => {
+    const withCode = Object.assign(new Error("lost"), { code: 5 });
+    const described = Object.assign(new Error("kept"), { toJSON: () => ({ message: "kept" }) });
+    const plain = { empty: {}, list: [], at: new Date(0), bytes: new Uint8Array(), described };
+    await clerk.putJSON("k", plain);
+    for (const [value, advice] of [
+      [new Error("lost"), "an Error would lose its name"],
+      [{ failures: [{ cause: withCode }] }, "an Error would lose its name"],
+      [runInNewContext("[Object.assign(new Error(), { code: 5 })]"), "an Error would lose its name"],
+      [runInNewContext("new Map([[1, 2]])"), "a Map would become {}"],
+      [[new Headers({ a: "b" })], "Headers would become {}, so use Object.fromEntries(value)"],
+      [{ query: new URLSearchParams("a=b") }, "URLSearchParams would become {}"],
+      [/x/, "RegExp would become {}"],
+    ]) {
+      await expect(clerk.putJSON("k", value)).rejects.toThrow(advice);
+      await expect(clerk.transaction((tx) => tx.putJSON("k", value))).rejects.toThrow(advice);
+    }
+    expect(await clerk.get("k")).toBe(JSON.stringify(plain));
+  }),
+);
+
+test(
+  "watch and follow refuse an exact that is no boolean",
+  story(async (clerk) => {
+    for (const exact of [1, "true", () => true]) {
+      expect(() => clerk.watch("k", { exact })).toThrow("exact must be true or false");
+      expect(() => clerk.follow("k", { exact })).toThrow("exact must be true or false");
+    }
+  }),
+);
+
+test(
+  "a put of an object names putJSON",
+  story(async (clerk) => {
+    await expect(clerk.put("k", { a: 1 })).rejects.toThrow("use putJSON");
+    await expect(clerk.putIf("k", [1], 0)).rejects.toThrow("JSON.stringify");
+    await expect(clerk.transaction((tx) => tx.put("k", { a: 1 }))).rejects.toThrow("use putJSON");
   }),
 );
 

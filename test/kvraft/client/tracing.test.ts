@@ -6,7 +6,6 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { KeyvKvraft } from "../../../adapters/keyv.js";
 import { KVClerk } from "../../../kvraft/client/facade.js";
 import { countKeys, openStore } from "../../../server/index.js";
-import { expectWarnings } from "../../harness/warnings.js";
 
 const channel = tracingChannel("kvraft:call");
 
@@ -83,7 +82,6 @@ describe("the tracing channel kvraft:call", () => {
   });
 
   test("has every method of the Clerk but every()", async () => {
-    expectWarnings("putJSON stores an object of type AbortSignal");
     const { kv, begun } = await traced();
     const methods = Object.getOwnPropertyNames(KVClerk.prototype).filter(
       (name) => !/^(constructor|every|close)$/.test(name),

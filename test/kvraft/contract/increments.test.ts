@@ -173,3 +173,24 @@ onEveryVersion("other writes and transactions' reads keep their order among incr
   await Promise.all(calls);
   expect(await kv.get("t/n")).toBe("173");
 });
+
+onEveryClerk("increment stays within its bounds, in the order of the calls", async ({ kv }) => {
+  await kv.put("t/stock", "2");
+  const take = () => kv.increment("t/stock", -1, { atLeast: 0 }).catch((error) => error);
+  const look = () => kv.get("t/stock");
+  const results = await Promise.all([take(), look(), take(), take(), look(), kv.put("t/stock", "7"), take(), look()]);
+  expect(results).toEqual([1, "1", 0, expect.any(OutOfBoundsError), "0", undefined, 6, "6"]);
+  expect(results[3]).toMatchObject({ key: "t/stock", value: 0, maybeApplied: false });
+  expect(results[3].message).toMatch(/^increment: .* below atLeast \(0\)/);
+
+  let revision;
+  const options = { atMost: 2, ttlMs: 600_000, onRevision: (written) => (revision = written) };
+  expect(await kv.increment("t/seats", 2, options)).toBe(2);
+  await expect(kv.increment("t/seats", 1, options)).rejects.toMatchObject({ code: "OUT_OF_BOUNDS", value: 2 });
+  expect(await kv.entry("t/seats")).toMatchObject({ value: "2", ttlMs: 600_000, modified: revision });
+
+  await kv.put("t/text", "two");
+  await expect(kv.increment("t/text", 1, { atMost: 5 })).rejects.toMatchObject({ code: "NOT_INTEGER" });
+  await expect(kv.increment("t/seats", 1, { atLeast: 3, atMost: 2 })).rejects.toThrow("swap them");
+  await expect(kv.increment("t/seats", 1, { atMost: "3" })).rejects.toThrow("atMost must be a safe integer");
+});

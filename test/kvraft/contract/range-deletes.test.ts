@@ -207,10 +207,10 @@ describe("among other calls", () => {
 });
 
 test.each([
-  ["an unknown option", (tx) => deleteRangeOnCommit(tx, "a", { exact: true }), 'no option "exact"'],
-  ["a null bound", (tx) => deleteRangeOnCommit(tx, "a", { before: null }), "must be a key"],
+  ["an unknown option", (tx) => deleteRangeOnCommit(tx, "a", { exact: true }), "no option exact"],
+  ["a null bound", (tx) => deleteRangeOnCommit(tx, "a", { before: null }), "is null"],
   ["from together with after", (tx) => deleteRangeOnCommit(tx, "a", { from: "a", after: "a" }), "pass one"],
-  ["an end key in place of the options", (tx) => deleteRangeOnCommit(tx, "a", "b"), "an object such as"],
+  ["an end key in place of the options", (tx) => deleteRangeOnCommit(tx, "a", "b"), "must be an object"],
   ["a missing prefix", (tx) => deleteRangeOnCommit(tx), "a key must be"],
   ["a wrapper of tx", (tx) => deleteRangeOnCommit({ ...tx }, "a"), "not a wrapper"],
 ])("%s is refused, and nothing is deleted", (_, body, message) =>

@@ -3,44 +3,73 @@
 
 import { expect } from "vitest";
 
+import { countKeys, deleteRangeOnCommit } from "../../../kvraft/index.js";
 import { onEveryClerk } from "./clerks.js";
 
-onEveryClerk(
-  "each kind of call warns once of a bound without the prefix",
-  async ({ kv }) => {
-    for (const from of ["t/2026", "2026", "2027"]) {
-      await kv.list("t/", { from });
-      for await (const entry of kv.scan("t/", { from })) expect.fail(entry.key);
-      await kv.transaction((tx) => tx.list("t/", { from }));
-      await kv.deleteRange("t/", { from });
-      await kv.compare([], [["deleteRange", "t/", { from }]]);
-    }
-    await expect(kv.list("t/", { limit: "3" })).rejects.toThrow('not "3"');
-  },
-  ["list", "scan", "tx.list", "deleteRange", "step of compare"].map(
-    (call) => `${call}: from "2026" lacks the prefix "t/"`,
-  ),
-);
+const KEYS = ["t/1", "t/2", "t/3"];
+const keysOf = ({ entries }) => entries.map(({ key }) => key);
 
-onEveryClerk(
-  "each kind of read warns if reverse makes its range empty",
-  async ({ kv }) => {
-    await kv.put("t/2", "");
-    for (const bounds of [{ from: "t/3", before: "t/1" }, { from: "t/2", before: "t/2" }, { before: "t/1" }]) {
-      await kv.list("t/", { ...bounds, reverse: true });
+async function scanned(kv, options) {
+  const keys = [];
+  for await (const { key } of kv.scan("t/", options)) keys.push(key);
+  return keys;
+}
+
+const LISTS = [
+  async (kv, options) => keysOf(await kv.list("t/", options)),
+  scanned,
+  async (kv, options) => keysOf(await kv.transaction((tx) => tx.list("t/", options))),
+];
+const count = (kv, bounds) => countKeys(kv, "t/", bounds);
+const DELETES = [
+  (kv, bounds) => kv.deleteRange("t/", bounds),
+  (kv, bounds) => kv.compare([], [["deleteRange", "t/", bounds]]),
+  (kv, bounds) => kv.transaction((tx) => deleteRangeOnCommit(tx, "t/", bounds)),
+];
+const BOUNDS = ["from", "after", "before"];
+
+const refusal = (text) => ({ code: "INVALID_ARGUMENT", message: expect.stringContaining(text) });
+
+onEveryClerk("every range refuses a bound that lacks its prefix, or is no string", async ({ kv }) => {
+  await Promise.all(KEYS.map((key) => kv.put(key, "")));
+  for (const call of [...LISTS, count, ...DELETES]) {
+    for (const name of BOUNDS) {
+      const advice = `${name} "2" lacks the prefix "t/"; pass a whole key, such as "t/2"`;
+      await expect(call(kv, { [name]: "2" })).rejects.toMatchObject({ ...refusal(advice), field: name });
+      await expect(call(kv, { [name]: "u" })).rejects.toMatchObject(refusal("lacks the prefix"));
+      for (const bound of [2, 0, false, new Date(0), () => "t/2"]) {
+        await expect(call(kv, { [name]: bound })).rejects.toMatchObject(refusal("must be a whole key"));
+      }
     }
-    await kv.list("t/", { from: "t/0", before: "t/3" });
-    for (const before of ["t/3", "t/4"]) {
-      const options = { from: "t/1", before, reverse: true };
-      expect((await kv.list("t/", options)).entries).toEqual([]);
-      for await (const entry of kv.scan("t/", { after: "t/1", before, reverse: true })) expect.fail(entry.key);
-      await kv.transaction((tx) => tx.list("t/", options));
+  }
+  expect(keysOf(await kv.list("t/"))).toEqual(KEYS);
+  await expect(kv.list("t/", { limit: "3" })).rejects.toThrow('not "3"');
+});
+
+onEveryClerk("a missing bound is none in a read, and is refused in a delete", async ({ kv }) => {
+  await Promise.all(KEYS.map((key) => kv.put(key, "")));
+  for (const bounds of BOUNDS.flatMap((name) => [undefined, null, ""].map((bound) => ({ [name]: bound })))) {
+    for (const list of LISTS) expect(await list(kv, bounds)).toEqual(KEYS);
+    expect(await count(kv, bounds)).toBe(3);
+    for (const remove of DELETES) await expect(remove(kv, bounds)).rejects.toMatchObject(refusal("skip the call"));
+  }
+  for (const remove of DELETES) {
+    await expect(remove(kv, { befor: undefined })).rejects.toMatchObject(refusal("did you mean before?"));
+  }
+  expect(await kv.deleteRange("t/", { signal: undefined })).toBe(3);
+});
+
+onEveryClerk("a reverse read refuses bounds in ascending order", async ({ kv }) => {
+  await kv.put("t/2", "");
+  for (const list of LISTS) {
+    expect(await list(kv, { from: "t/3", before: "t/1", reverse: true })).toEqual(["t/2"]);
+    expect(await list(kv, { from: "t/2", before: "t/2", reverse: true })).toEqual([]);
+    for (const name of ["from", "after"]) {
+      const ascending = { [name]: "t/1", before: "t/3", reverse: true };
+      await expect(list(kv, ascending)).rejects.toMatchObject(refusal("swap the two"));
     }
-  },
-  ["list with reverse: from", "scan with reverse: after", "tx.list with reverse: from"].map(
-    (start) => `${start} "t/1" is less than before "t/3"`,
-  ),
-);
+  }
+});
 
 onEveryClerk("a reverse tx.list conflicts only with changes in the part that it has read", async ({ kv }) => {
   await Promise.all([2, 4, 6, 8].map((i) => kv.put(`t/log/${i}`, "")));

@@ -29,30 +29,20 @@ test.for(["C:\\temp", "two\nlines", "bell\u0007", "turn\u202E", "byte\u{10feff}"
   },
 );
 
-test("a start without the prefix selects all keys or none, with a warning that names its flag", async () => {
+test("a start without the prefix is refused, with an error that names its flag", async () => {
   const list = await storeWith(["a", "app/", "app/1", "b"]);
   for (const flag of ["--after", "--from"]) {
-    for (const [start, order, keys] of [
-      ["a", [], "app/\napp/1\n"],
-      ["b", [], ""],
-      ["a", ["--reverse"], ""],
-      ["b", ["--reverse"], "app/1\napp/\n"],
-    ] as const) {
-      const err = `kvraft: warning: ${flag} "${start}" lacks the prefix "app/", so it selects all keys or none; pass a whole key, such as "app/${start}"\n`;
-      const args = ["app/", flag, start, ...order];
-      expect(await list(...args)).toMatchObject({ out: keys, err: expect.stringContaining(err) });
-      expect(await list(...args, "--count")).toEqual({ code: 0, out: keys === "" ? "0\n" : "2\n", err });
+    for (const more of [[], ["--reverse"], ["--count"], ["--count", "--reverse"]]) {
+      const err = expect.stringContaining(`${flag} "b" lacks the prefix "app/"; pass a whole key, such as "app/b"`);
+      expect(await list("app/", flag, "b", ...more)).toEqual({ code: 2, out: "", err });
     }
   }
 });
 
-test("the command prints each warning once, and those of the library in its own form", async () => {
+test("the command prints a warning of the library once, and in its own form", async () => {
   const dataDir = scratch();
   const run = (...args: string[]) => promisify(execFile)(process.execPath, [PROGRAM, ...args, "--data-dir", dataDir]);
-  await run("put", "app/1", "v");
-  await run("put", "locks/a/1", "v");
-  const listed = await run("list", "app/", "--after", "b", "--count", "--reverse");
-  expect(listed.stderr).toMatch(/^kvraft: warning: --after "b" lacks the prefix [^\n]*\n$/);
-  const deleted = await run("del", "lock", "--prefix");
+  await run("put", "every/a/.last", "0");
+  const deleted = await run("del", "ever", "--prefix");
   expect(deleted.stderr).toMatch(/^kvraft: warning: [^\n]*\n$/);
 });

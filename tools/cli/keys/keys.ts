@@ -31,7 +31,7 @@ import { Exit, type Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
 import { checkArguments } from "../value.js";
 import { cellOf, fieldOf, rowsOf, timeLeftOf } from "./cells.js";
-import { warnOfStart, withinPrefix } from "./list-start.js";
+import { checkStart } from "./list-start.js";
 import { parseTransaction, type Parsed } from "./txn.js";
 
 /**
@@ -100,16 +100,14 @@ function addListCommand(program: Command, outside: Outside): void {
 
 async function list(context: StoreContext, prefix: string, texts: Texts, outside: Outside): Promise<CommandResult> {
   const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
-  const typedRange = listOptions(flags);
-  const { from, after } = typedRange;
+  const range = listOptions(flags);
+  const { from, after } = range;
   checkArguments([from ?? "", after ?? ""]);
   if (from !== undefined && after !== undefined) {
     throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
   }
-  await warnOfStart(context, prefix, typedRange, outside);
+  await checkStart(context, prefix, range, outside);
 
-  // A start outside the prefix selects all keys or none. `withinPrefix` replaces it with bounds that do the same.
-  const range = withinPrefix(prefix, typedRange);
   if (count) return countList(context, prefix, limit, range);
   const { entries, revision, more } = await listPages(context, prefix, limit, range).catch((error: unknown) => {
     // In a sharded store, one list covers only one folder (a key's part before its first "/").
@@ -120,7 +118,7 @@ async function list(context: StoreContext, prefix: string, texts: Texts, outside
   const { keysOnly, withTtl } = flags;
   const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
   if (entries.length === 0) {
-    return { json, text: `no key${describeStart(typedRange)} begins with ${visibleJson(prefix)}`, isNo: true };
+    return { json, text: `no key${describeStart(range)} begins with ${visibleJson(prefix)}`, isNo: true };
   }
   const rowOf = (entry: Entry): Entry["value"][] => [
     entry.key,
@@ -169,13 +167,12 @@ async function countList(
   { client, limits }: StoreContext,
   prefix: string,
   limit: number,
-  { from, after, before, reverse }: ListOptions,
+  { from, after, reverse }: ListOptions,
 ): Promise<CommandResult> {
   // `countKeys` has no `reverse`, so the start of a descending list becomes the end of its range. That end is
   // exclusive, so to include `from` it is the next possible key, which has a NUL appended.
   const reverseEnd = from === undefined ? after : `${from}\0`;
-  // No flag sets `before`. Only `withinPrefix` does, and only for an ascending list.
-  const bounds = reverse ? { before: reverseEnd } : { from, after, before };
+  const bounds = reverse ? { before: reverseEnd } : { from, after };
   const count = Math.min(limit, await countKeys(client.clerk, prefix, { ...limits, ...bounds }));
   return { json: { count }, text: String(count) };
 }

@@ -1,16 +1,19 @@
-// The key at which `kvraft list` starts, which --from or --after gives. Two mistakes with that key select the wrong
-// keys without an error: leaving out its prefix, and copying it from the output with its escapes.
+// The key at which `kvraft list` starts, which --from or --after gives. Two mistakes with that key would select the
+// wrong keys: leaving out its prefix, and copying it from the output with its escapes.
 
-import { countKeys, toByteString, type ListOptions } from "../../../kvraft/internal.js";
-import { visibleJson } from "../../../runtime/index.js";
+import { countKeys, type ListOptions } from "../../../kvraft/internal.js";
+import { InvalidArgumentError, visibleJson } from "../../../runtime/index.js";
 import { warn } from "../command.js";
 import { reportAs } from "../options.js";
 import type { Outside } from "../outside.js";
 import type { StoreContext } from "../store-options.js";
 import { hasEscape } from "./cells.js";
 
-/** Warns of both mistakes. The key keeps its meaning, because scripts pass keys as they are stored. */
-export async function warnOfStart(
+/**
+ * Refuses a key without its prefix. Escapes only cause a warning, because scripts pass keys as they are stored, and a
+ * key with a backslash may have been deleted since the previous page.
+ */
+export async function checkStart(
   { client, limits }: StoreContext,
   prefix: string,
   { from, after }: ListOptions,
@@ -21,8 +24,8 @@ export async function warnOfStart(
   const flag = from === undefined ? "--after" : "--from";
 
   if (!start.startsWith(prefix)) {
-    const problem = `${flag} ${visibleJson(start)} lacks the prefix ${visibleJson(prefix)}, so it selects all keys or none`;
-    return warn(outside, `${problem}; pass a whole key, such as ${visibleJson(prefix + start)}`);
+    const problem = `${flag} ${visibleJson(start)} lacks the prefix ${visibleJson(prefix)}`;
+    throw new InvalidArgumentError(`${problem}; pass a whole key, such as ${visibleJson(prefix + start)}`);
   }
 
   if (!hasEscape(start)) return;
@@ -31,19 +34,4 @@ export async function warnOfStart(
   if (stored > 0) return;
   const problem = `the key of ${flag} is not stored, and its escapes are not decoded, so keys may be skipped or repeated`;
   warn(outside, `${problem}; take the key from the output of --json`);
-}
-
-/**
- * Replaces a start that lacks the prefix with bounds that select the same keys. Otherwise the Clerk would warn too,
- * and name its own calls and options instead of the flags.
- */
-export function withinPrefix(prefix: string, options: ListOptions): ListOptions {
-  const { from, after, ...others } = options;
-  const start = from ?? after;
-  if (start === undefined || start.startsWith(prefix)) return options;
-
-  // Such a start sorts before or after all keys with the prefix, and none of those keys sorts before the prefix.
-  const isBeforeAll = toByteString(start) < toByteString(prefix);
-  if (options.reverse) return isBeforeAll ? { ...others, after: prefix } : others;
-  return isBeforeAll ? others : { ...others, before: prefix };
 }

@@ -323,7 +323,7 @@ class Client {
         await clerk.put(key, valueOf(operation), { ...options, ttlMs });
         return undefined;
       case "deleteRange":
-        return clerk.deleteRange(key, { ...options, before });
+        return clerk.deleteRange(key, { ...options, ...(before && { before }) });
       case "list": {
         const { entries, more, revision } = await clerk.list(key, { ...timeLimit, before });
         onRevision(revision);

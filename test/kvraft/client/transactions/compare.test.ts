@@ -3,18 +3,14 @@ import { expect, test } from "vitest";
 import { oneServer } from "../../../harness/sim/distant-clerks.js";
 import { forSeeds } from "../../../harness/sim/seeds.js";
 
-test.each(["<", ">"])("comparing a value with %s is false, and warns once", (relation) =>
+test.each(["<", ">"])("comparing a value with %s is refused, and runs neither branch", (relation) =>
   forSeeds(1, async (runtime) => {
-    const warnings: string[] = [];
-    const clerk = oneServer(runtime).clerk({ warn: (message) => warnings.push(message) });
+    const clerk = oneServer(runtime).clerk();
     await clerk.put("stock", "5");
-    await clerk.compare([["stock", "version", relation as "<", 0]], []);
-    await clerk.compare([["stock", "value", "!=", "0"]], []);
-    expect(warnings).toEqual([]);
-    for (const operand of ["0", "9"]) {
-      expect(await clerk.compare([["stock", "value", relation as "=", operand]], [])).toMatchObject({ ok: false });
-    }
-    expect(warnings).toEqual([expect.stringContaining(`"stock" with "${relation}", which is always false`)]);
+    expect(await clerk.compare([["stock", "version", relation, 0]], [])).toMatchObject({ ok: relation === ">" });
+    const compared = clerk.compare([["stock", "value", relation, "0"]], [["delete", "stock"]], [["delete", "stock"]]);
+    await expect(compared).rejects.toThrow(`cannot test the value of "stock" with "${relation}"`);
+    expect(await clerk.get("stock")).toBe("5");
   }),
 );
 
