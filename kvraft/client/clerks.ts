@@ -2,12 +2,19 @@ import {
   CALL_OPTIONS,
   checkOptions,
   closeWithin,
-  errorBeforeStart,
-  withDeadline,
+  ignoreExpected,
+  Internal,
   type CallOptions,
 } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
+import {
+  Client,
+  closeOrGiveUp,
+  ClosedError,
+  DISPOSE_TIMEOUT_MS,
+  BatcherPool,
+  type ClientOptions,
+} from "../../service/internal.js";
 import { ClerkFacade, type ClerkOptions } from "./facade.js";
 import { Known } from "./arguments.js";
 import { sizeOf } from "./request-size.js";
@@ -35,6 +42,7 @@ export class Clerks implements AsyncDisposable {
   readonly #streams: ClientStreams;
   readonly #openClerks = new Set<ClerkFacade>();
   #closing: Promise<void> | undefined;
+  #hasGivenUp = false;
 
   /**
    * `makeRouter` is for sharded stores. It creates the router that sends each call to the group that holds its key. It
@@ -80,22 +88,30 @@ export class Clerks implements AsyncDisposable {
     for (const { plain } of this.#openClerks) plain.onRestored(isLost);
   }
 
-  /** Closes all clerks, and then their sessions. */
+  /**
+   * Closes all clerks, and then their sessions. If the timeout or the signal ends the wait, the pending calls fail with
+   * `STOPPED`, and nothing more is sent.
+   */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions("close", options, CALL_OPTIONS);
-    // The call must not start if its options are invalid, its timeout is 0, or its signal is already aborted.
-    const error = errorBeforeStart("close", options);
-    if (error) throw error;
-
-    for (const { plain } of this.#openClerks) plain.closeLeasesAndWatches(options);
-    this.#closing ??= this.#closeAll();
-    await withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
+    const close = (): Promise<void> => {
+      for (const { plain } of this.#openClerks) plain.closeLeasesAndWatches(options);
+      return (this.#closing ??= this.#closeAll());
+    };
+    await closeOrGiveUp(this.#options.runtime.clock, options, { close, giveUp: () => this.#giveUp() });
   }
 
   async #closeAll(): Promise<void> {
     await Promise.all(Array.from(this.#openClerks, ({ clerk }) => clerk.close()));
     await this.#streamClient.close();
-    await this.#batchers.close();
+    await this.#batchers.close(/* endsSessions */ !this.#hasGivenUp);
+  }
+
+  #giveUp(): void {
+    this.#hasGivenUp = true;
+    for (const { plain } of this.#openClerks) plain.client[Internal.giveUp]();
+    this.#streamClient.close().catch(ignoreExpected);
+    this.#streamClient[Internal.giveUp]();
   }
 
   /** Calls `close()`, but waits at most one second. The servers eventually evict a session that was not ended. */

@@ -36,7 +36,8 @@ export interface CallRouter extends CallQueue {
   shardOf(key: string): number | undefined;
   /** Says why the shard of a key does not answer, or nothing if it does. */
   describeStall?(key: string, timeoutMs: number): readonly LastReply[];
-  close(): Promise<void>;
+  /** If `endsSessions` is false, the router sends nothing, and its sessions expire eventually. */
+  close(endsSessions?: boolean): Promise<void>;
 }
 
 /** Whether the caller of a query needs only its key's value, or the version too. */
@@ -189,6 +190,8 @@ export interface Call {
   isHeld: boolean;
   /** Whether the call has ended: it has succeeded, failed or been cancelled. */
   isOver: boolean;
+  /** @internal The call's index among the pending calls of its client. */
+  pendingAt: number;
 }
 
 export const bytesOf = (calls: readonly Call[]): number => calls.reduce((bytes, call) => bytes + call.bytes, 0);

@@ -77,8 +77,8 @@ export class GroupLink {
   }
 
   /** Ends the sessions, if the group replies, and closes the connections. No call may be pending. */
-  async close(): Promise<void> {
-    await this.pool.close().catch(ignoreExpected);
+  async close(endsSessions = true): Promise<void> {
+    await this.pool.close(endsSessions).catch(ignoreExpected);
     await this.#ends.close?.();
   }
 

@@ -142,10 +142,10 @@ describe("clients that share their connections, under faults", () => {
         await runtime.clock.sleep(100);
         return reply;
       };
-      const write = one.put("a", "2");
+      const write = one.put("a", "2").catch((error: unknown) => error);
       await expect(one.close({ timeoutMs: 10 })).rejects.toMatchObject({ code: "TIMEOUT" });
       await clerks.close();
-      await write;
+      expect(await write).toMatchObject({ code: "STOPPED", maybeApplied: true });
       await next;
       expect(cluster.node(await cluster.leader()).status()).toMatchObject({ keys: 2, sessions: 0 });
       expect(() => clerks.make()).toThrow("closed");
