@@ -62,7 +62,7 @@ import { exactSource, follow, type Followed, type FollowOptions } from "./watche
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
 import { ReadForwarder } from "./forwarding/read-forwarding.js";
 import { deleteRange } from "./ranges/delete-range.js";
-import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
+import { newLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
 import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./leases/lease.js";
 import {
@@ -104,11 +104,6 @@ export class PlainClerk implements Clerk {
   #cachedLockStore: (LockStore & LeaseStore) | undefined;
   /** The state that this clerk's transactions share. The first transaction creates it. */
   #transactionContext: TransactionContext | undefined;
-  /**
-   * Whether the store runs in this process. The clerk's locks and leases then get ids that mark them as *local*, and
-   * the store revokes them after a restart (ids.ts).
-   */
-  #hasLocalLeases = false;
   /**
    * Returns the id for the lease that implements a key's TTL. It is never local, because the key outlives the clerk.
    */
@@ -413,7 +408,6 @@ export class PlainClerk implements Clerk {
       clerk: this.#tracedClerk(),
       leases: this.#leases,
       watches: this.#watches,
-      newLease: () => (this.#hasLocalLeases ? newLocalLeaseId(this.runtime) : newLeaseId(this.runtime)),
     }));
   }
 
@@ -466,9 +460,13 @@ export class PlainClerk implements Clerk {
     this.#transactionContext?.finalCommits.onRestored();
   }
 
-  /** Called if the store runs in this process. */
-  useLocalLeases(): void {
-    this.#hasLocalLeases = true;
+  /**
+   * Called if the store runs in this process, and no other can open it. The clerk's locks and leases then last while
+   * the store `isWorking`, and end with it (ids.ts). Returns the test for the leases that the store must not expire.
+   */
+  useLocalLeases(isWorking: () => boolean): (id: number | bigint) => boolean {
+    this.#leases.areKeptByStore = isWorking;
+    return (id) => typeof id === "number" && this.#leases.isRenewing(id);
   }
 
   /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */

@@ -13,7 +13,7 @@ import type { ListOptions } from "./call-options.js";
 import { accepted, requestOptionsOf, query, submit, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./locks/claims.js";
 import type { Clerk } from "./contract.js";
-import { randomName } from "./ids.js";
+import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import type { LeaseStore } from "./leases/lease.js";
 import type { LockStore } from "./locks/lock.js";
 import type { RenewedLeases } from "./leases/renewed-leases.js";
@@ -28,15 +28,13 @@ interface ClerkParts {
   readonly clerk: Clerk;
   readonly leases: RenewedLeases;
   readonly watches: Watches;
-  /** Returns the id of a new lease. */
-  readonly newLease: () => number;
 }
 
-export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease }: ClerkParts): LockStore & LeaseStore {
+export function lockStoreOf({ client, runtime, clerk, leases, watches }: ClerkParts): LockStore & LeaseStore {
   return {
     clock: runtime.clock,
     leases,
-    newLease,
+    newLease: () => (leases.areKeptByStore === undefined ? newLeaseId(runtime) : newLocalLeaseId(runtime)),
     describeStall: (key, timeoutMs) => client[Internal.describeStall](key, timeoutMs),
     grant: async (lease, ttlMs, options, route) => {
       const result = await submit(client, [OpKind.grant, lease, ttlMs], leaseCall(options, route));
@@ -53,12 +51,16 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease 
       return { created, ahead };
     },
 
-    // `isTracked` makes the client accept these two requests even while it is closing. `isUrgent` lets a keep-alive
+    // `isTracked` makes the client accept these three requests even while it is closing. `isUrgent` lets a keep-alive
     // overtake the client's other calls.
     renew: (lease, options, route) =>
       query(client, [QueryKind.renewLease, lease], { ...leaseCall(options, route), isUrgent: true, isTracked: true }),
     deleteWhileClosing: (key, options) =>
       submit(client, [OpKind.delete, key], { ...requestOptionsOf("delete", options, key), isTracked: true }),
+    touchWhileClosing: (key, ttlMs) => {
+      const options = { ...requestOptionsOf("touch", { timeoutMs: ttlMs }, key), isTracked: true };
+      return submit(client, [OpKind.touch, key, newLeaseId(runtime), ttlMs], options);
+    },
 
     delete: (key, options) => clerk.delete(key, options),
     // `entries` returns all keys with the prefix, whereas `list` returns one page.

@@ -3,6 +3,7 @@
 import type { Clock } from "../../runtime/index.js";
 import type { ReadableState, WallClocks } from "../../service/internal.js";
 import type { LeaderOp, WriteOp } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
 import type { Granted, Leases } from "../store/leases/leases.js";
 import type { Writers } from "./orphan-leases.js";
 import type { TtlThrottle } from "./ttl-throttle.js";
@@ -40,4 +41,6 @@ export interface LeaseExpiryOptions {
    * one, because they record their keep-alives there (`RenewalRecord` in lease-expiry.ts).
    */
   readonly maxRemainingMs?: (lease: Granted) => number;
+  /** Whether a lease's holder is known to be alive, because it runs in this process. Such a lease does not expire. */
+  readonly isHeldHere?: (id: Int64) => boolean;
 }

@@ -37,11 +37,17 @@ const DEPOSED_PAUSE_MS = 5;
 export class LeaseExpiry implements LeaseListener {
   /** Set only if this server shares its data directory with other processes. */
   renewalRecord: RenewalRecord | undefined;
+  /** Set only in a store that one process has to itself. `LeaseExpiryOptions` describes it. */
+  isHeldHere: LeaseExpiryOptions["isHeldHere"];
   readonly #options: LeaseExpiryOptions;
   #expiry: TermExpiry | null = null;
 
   constructor(options: LeaseExpiryOptions) {
-    this.#options = { ...options, maxRemainingMs: (lease) => this.renewalRecord?.remainingMs(lease) ?? Infinity };
+    this.#options = {
+      ...options,
+      maxRemainingMs: (lease) => this.renewalRecord?.remainingMs(lease) ?? Infinity,
+      isHeldHere: (id) => this.isHeldHere?.(id) === true,
+    };
   }
 
   /** How long the earliest lease that still exists is overdue. It is 0 unless this server leads. */

@@ -126,6 +126,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.#expiry.renewalRecord = record;
   }
 
+  keepLeases(isHeldHere: (id: number | bigint) => boolean): void {
+    this.#expiry.isHeldHere = isHeldHere;
+  }
+
   /** Call it whenever this server may have gained or lost leadership. */
   onStateChange(): void {
     this.#expiry.startOrStop();

@@ -296,7 +296,7 @@ export class TermExpiry {
     const hasExpireCommand = supports(this.#options.clusterVersion(), "leaseClock");
     const dueAt = this.deadlines.next;
     const maxKeys = hasExpireCommand ? this.#batches.maxKeys : V1_BATCH_KEYS;
-    const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
+    const ids = this.#spareLeasesHeldHere(this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds)));
     this.#batches.hasBacklog = this.deadlines.next <= nowMs;
     if (ids.length === 0) return this.#advance();
 
@@ -308,6 +308,24 @@ export class TermExpiry {
     const applied = await Promise.all(ops.map((op) => this.#propose(op).then(() => true, ignoreExpected)));
     const wasExpireApplied = hasExpireCommand && applied[0] === true;
     this.#endBatch(ids, wasExpireApplied, dueAt);
+  }
+
+  /**
+   * Gives a new TTL to the due leases whose holder runs in this process, and returns the others. A blocked event loop
+   * has delayed that holder's keep-alives just as it has delayed this leader.
+   */
+  #spareLeasesHeldHere(due: readonly Int64[]): Int64[] {
+    const { isHeldHere, leases } = this.#options;
+    const others: Int64[] = [];
+    for (const id of due) {
+      if (isHeldHere?.(id) === true) {
+        this.deadlines.release(id);
+        this.restart(leases().get(id) as Granted);
+      } else {
+        others.push(id);
+      }
+    }
+    return others;
   }
 
   /** Finishes a batch after its entries were applied or refused. */

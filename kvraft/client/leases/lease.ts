@@ -2,6 +2,8 @@
 // client counts the TTL on its own clock, and aborts the lease's signal shortly before the leader could expire it.
 
 import {
+  checkOptions,
+  ignoreExpected,
   InvalidArgumentError,
   KvraftError,
   mustBe,
@@ -100,6 +102,10 @@ export function checkTtl(ttlMs: unknown, min = 1): void {
   throw new InvalidArgumentError(`ttlMs must be an integer from ${min} to ${MAX_TTL_MS} (100 years), not ${found}`);
 }
 
+function isPlainObject(value: unknown): boolean {
+  return typeof value === "object" && value?.constructor?.name === "Object";
+}
+
 /** Grants a lease for any number of keys, and starts renewing it. */
 export async function openLease(
   store: LeaseStore,
@@ -137,6 +143,10 @@ export interface KeepAliveOptions {
   readonly route?: string | undefined;
   /** Revokes the lease on the servers. */
   readonly end: (callOptions: CallOptions) => Promise<unknown>;
+  /**
+   * Makes a local lease outlast its store by one TTL. The next `openStore` of the directory would revoke it at once.
+   */
+  readonly outlastStore?: () => Promise<unknown>;
   /** Creates the abort reason of the lease's `signal`. */
   readonly lostError: () => KvraftError;
 }
@@ -156,7 +166,7 @@ type LeaseState = "unconfirmed" | "held" | "lost";
  * Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers.
  *
  * The creator calls `begin` and then `confirm`, and hands the lease to its *owner*: the program that asked for the
- * lease or the lock. The clerk's `RenewedLeases` calls `onResume`, `onSkip`, `lose` and `close`.
+ * lease or the lock. The clerk's `RenewedLeases` calls `onResume`, `onSkip`, `lose`, `close` and `abandon`.
  */
 export class LeaseKeepAlive implements Lease {
   readonly id: number;
@@ -240,7 +250,11 @@ export class LeaseKeepAlive implements Lease {
   }
 
   get #mayHaveExpired(): boolean {
-    return this.#store.leases.now() >= this.#expiresAt;
+    return this.#store.leases.now() >= this.#expiresAt && !this.#isKeptByStore;
+  }
+
+  get #isKeptByStore(): boolean {
+    return this.#store.leases.areKeptByStore?.() === true;
   }
 
   /**
@@ -264,7 +278,11 @@ export class LeaseKeepAlive implements Lease {
   #armExpiryTimer(): void {
     const { clock } = this.#store.leases;
     if (this.#expiryTimer !== undefined) clock.clearTimeout(this.#expiryTimer);
-    this.#expiryTimer = clock.setTimeout(() => this.#giveUp(), this.#expiresAt - this.#store.leases.now());
+    const onTimer = (): void => {
+      // If the store fails later, the next keep-alive notices that.
+      if (!this.#isKeptByStore) this.#giveUp();
+    };
+    this.#expiryTimer = clock.setTimeout(onTimer, this.#expiresAt - this.#store.leases.now());
   }
 
   async #renew(signal?: AbortSignal): Promise<void> {
@@ -355,18 +373,33 @@ export class LeaseKeepAlive implements Lease {
 
   /** Called when the clerk closes. Revokes the lease, and tells the owner through `signal`. */
   close(): void {
+    const wasClosed = this.isClerkClosed;
     this.isClerkClosed = true;
-    // A function still runs under the lease. Only ask it to stop, because `protect` releases the lease afterwards.
-    if (this.isDraining) return this.#abortSignal();
+    if (!this.isDraining) {
+      void this.release();
+      this.#giveUp();
+      return;
+    }
 
-    void this.release();
+    // A function still runs under the lease. Only ask it to stop, because `protect` releases the lease afterwards. One
+    // more keep-alive gives the function a whole TTL for that, even if the lease is abandoned meanwhile.
+    this.#checkExpiry();
+    if (this.#state === "held" && !wasClosed) void this.#renew();
+    this.#abortSignal();
+  }
+
+  /** Called when the clerk stops waiting for the function of `protect`. A release would let the next holder in. */
+  abandon(): void {
+    const mustOutlastStore = this.#state === "held" && this.#isKeptByStore;
+    if (mustOutlastStore) this.#options.outlastStore?.().catch(ignoreExpected);
     this.#giveUp();
+    this.#store.leases.delete(this);
   }
 
   /** Stops the keep-alives and revokes the lease. If the cluster does not reply, the lease expires instead. */
-  async release(...surplus: unknown[]): Promise<void> {
-    // A release must never fail, so an argument causes only a warning.
-    if (surplus.some((argument) => argument !== undefined)) this.#store.leases.warnOfArgument();
+  async release(argument?: unknown): Promise<void> {
+    // As a listener, this method gets an event, an error or a signal's name. Only a plain object is meant as options.
+    if (isPlainObject(argument)) checkOptions("release", argument, []);
     if (this.#isReleased) return;
 
     this.#isReleased = true;

@@ -15,11 +15,13 @@ function allowsWait(options: CallOptions): boolean {
 }
 
 export interface RenewedLease {
+  readonly id: number;
   /** The lease's folder, or any key in it. A sharded store finds the lease by this. */
   readonly route?: string | undefined;
   /** Tells the owner that the clerk closes, and releases the lease as soon as no function runs under it. */
   close(): void;
-  release(): Promise<void>;
+  /** Stops renewing a lease under which a function still runs after `close`. The lease then ends by its TTL. */
+  abandon(): void;
   /** Called after a system suspend, which has delayed the lease's timers. */
   onResume(): void;
   /** Called after fake timers have skipped ahead, before the store's own timers would expire the lease. */
@@ -35,19 +37,23 @@ export interface RenewedLease {
 export class RenewedLeases {
   /** Keep-alives ignore fake timers, so that advancing those loses no lock. */
   readonly clock: Clock;
+  /**
+   * Set if the store runs in this process, and no other can open it. The leases are then *local* (ids.ts). While this
+   * returns true, the store is working, and expires none of those that `isRenewing`, however late a keep-alive is.
+   */
+  areKeptByStore: (() => boolean) | undefined;
   readonly #runtime: Runtime;
   /** All leases that have not been released, including the lost ones. */
   readonly #leases = new Set<RenewedLease>();
   /**
-   * The leases that are not lost. Only they keep the check for suspends running, because its timer keeps the process
-   * alive.
+   * The leases that are not lost, by their ids. Only they keep the check for suspends running, because its timer keeps
+   * the process alive.
    */
-  readonly #live = new Set<RenewedLease>();
+  readonly #live = new Map<number, RenewedLease>();
   readonly #closed = new AbortController();
   /** Functions to call when the last lease has been released. */
   readonly #emptyWaiters: (() => void)[] = [];
   #suspendedMs = 0;
-  #hasWarnedOfArgument = false;
   #suspendTimer: TimerHandle | undefined;
   /** Removes the listener that calls `onSkip` when fake timers skip ahead. */
   #removeSkipListener: (() => void) | undefined;
@@ -66,9 +72,13 @@ export class RenewedLeases {
     return this.clock.now() + (this.#runtime.suspendedMs?.() ?? 0);
   }
 
+  isRenewing(id: number): boolean {
+    return this.#live.has(id);
+  }
+
   add(lease: RenewedLease): void {
     this.#leases.add(lease);
-    this.#live.add(lease);
+    this.#live.set(lease.id, lease);
     this.#followFakeTimers();
     if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#pollForSuspends();
   }
@@ -77,7 +87,7 @@ export class RenewedLeases {
   #followFakeTimers(): void {
     const fakeTimers = this.#runtime.clock[Internal.fake];
     this.#removeSkipListener ??= fakeTimers?.onSkip(() => {
-      for (const lease of this.#live) lease.onSkip();
+      for (const lease of this.#live.values()) lease.onSkip();
     });
   }
 
@@ -89,7 +99,7 @@ export class RenewedLeases {
 
   /** Stops reporting suspends to a lease that is lost. Closing the clerk still revokes it. */
   stopMonitoring(lease: RenewedLease): void {
-    this.#live.delete(lease);
+    this.#live.delete(lease.id);
     if (this.#live.size > 0 || this.#suspendTimer === undefined) return;
     this.clock.clearTimeout(this.#suspendTimer);
     this.#suspendTimer = undefined;
@@ -98,30 +108,30 @@ export class RenewedLeases {
   /**
    * Releases all leases. A lease under which a function still runs is kept until that function has stopped, and this
    * method then returns a promise for the wait. The wait lasts at most `MAX_DRAIN_MS`, and at most half of the caller's
-   * timeout, which leaves the other half for the release.
+   * timeout, which leaves the other half for the release. If the function runs for longer, its lease is abandoned.
    */
   close(options: CallOptions): Promise<void> | undefined {
     for (const lease of this.#leases) lease.close();
     this.#closed.abort();
 
     if (this.#leases.size === 0 || !allowsWait(options)) {
-      this.#releaseAll();
+      this.#abandonAll();
       return undefined;
     }
 
     const timeoutMs = Math.min(MAX_DRAIN_MS, (options.timeoutMs ?? Infinity) / 2);
     const emptied = new Promise<void>((resolve) => this.#emptyWaiters.push(resolve));
     const limits = { signal: options.signal, timeoutMs } as CallOptions;
-    const stopWatching = watchDeadline(this.clock, "close", limits, () => this.#releaseAll());
+    const stopWatching = watchDeadline(this.clock, "close", limits, () => this.#abandonAll());
     return emptied.then(() => {
       stopWatching?.();
       this.#removeSkipListener?.();
     });
   }
 
-  #releaseAll(): void {
+  #abandonAll(): void {
     this.#removeSkipListener?.();
-    for (const lease of this.#leases) void lease.release();
+    for (const lease of this.#leases) lease.abandon();
   }
 
   /**
@@ -130,17 +140,7 @@ export class RenewedLeases {
    * an owner opens in response is kept.
    */
   loseAll(isLost: (route: string) => boolean = () => true): void {
-    for (const lease of Array.from(this.#live)) if (isLost(lease.route ?? "")) lease.lose();
-  }
-
-  /**
-   * Called if a program passes an argument to a lease's `release`. It lives here so that each clerk warns only once.
-   */
-  warnOfArgument(): void {
-    if (!this.#hasWarnedOfArgument) {
-      this.#runtime.warn?.("release ignores its arguments; it waits at most for the lease's ttlMs");
-    }
-    this.#hasWarnedOfArgument = true;
+    for (const lease of Array.from(this.#live.values())) if (isLost(lease.route ?? "")) lease.lose();
   }
 
   /** Tells the leases if the machine has been suspended since the last check, and schedules the next check. */
@@ -149,6 +149,6 @@ export class RenewedLeases {
     const suspendedMs = this.#runtime.suspendedMs?.() ?? 0;
     if (suspendedMs === this.#suspendedMs) return;
     this.#suspendedMs = suspendedMs;
-    for (const lease of this.#live) lease.onResume();
+    for (const lease of this.#live.values()) lease.onResume();
   }
 }

@@ -66,6 +66,8 @@ export interface LockStore extends KeepAliveStore {
   delete(key: string, options: CallOptions): Promise<boolean>;
   /** Deletes a key although the clerk already refuses calls. */
   deleteWhileClosing(key: string, options: CallOptions): Promise<unknown>;
+  /** Replaces a key's lease with an ordinary TTL, although the clerk already refuses calls. */
+  touchWhileClosing(key: string, ttlMs: number): Promise<unknown>;
   /** Returns all keys with this prefix, and the revision at which they were read. */
   entries(
     prefix: string,
@@ -277,6 +279,7 @@ export class Waiter extends LeaseKeepAlive implements Lock {
       // Deleting the key also ends its lease. A closed clerk refuses ordinary calls. But if a function was still
       // running under this lock when the clerk closed (`isDraining`), the key can only be deleted after that.
       end: (options) => (this.isDraining ? store.deleteWhileClosing(key, options) : store.delete(key, options)),
+      outlastStore: () => store.touchWhileClosing(key, ttlMs),
       lostError: () => new LockLostError(key),
     });
   }

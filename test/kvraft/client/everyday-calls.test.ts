@@ -362,20 +362,6 @@ describe("ranges of many pages", () => {
 
 describe("locks and loops", () => {
   test(
-    "release warns once of an argument, and still releases",
-    story(async ({ cluster, runtime }) => {
-      const warnings: string[] = [];
-      const clerk = makeClerk(cluster.clientEnds(), {
-        runtime: { ...runtime, warn: (text) => void warnings.push(text) },
-      });
-      for (const held of [await clerk.lock("l"), await clerk.lease()]) {
-        await (held.release as (options: unknown) => Promise<void>)({ timeoutMs: 1 });
-      }
-      expect([warnings.length, (await clerk.list("")).entries]).toEqual([1, []]);
-    }),
-  );
-
-  test(
     "withLock releases the lock whatever its function does",
     story(async ({ clerk }) => {
       const first = await clerk.withLock("l", async ({ token }) => {

@@ -40,6 +40,25 @@ onEveryClerk("the methods of locks, leases and jobs work when passed on", async 
   }
 });
 
+onEveryClerk("release refuses options, but works as a listener", async ({ kv }) => {
+  const lock = await kv.lock("t", LONG);
+  await expect(lock.release({ timeoutMs: 5 })).rejects.toThrow("release has no option timeoutMs");
+  expect(await kv.tryLock("t")).toBeNull();
+  await lock.release(new Event("abort"));
+  for (const argument of ["SIGTERM", new Error("closed"), null]) await (await kv.tryLock("t")).release(argument);
+  expect((await kv.list("locks/t/")).entries).toEqual([]);
+});
+
+onEveryClerk("a close that gives up fails the calls that wait", async ({ kv, another }) => {
+  const other = await another?.();
+  const outcomes: string[] = [];
+  const calls = [kv.put("t/k", "unsent"), kv.get("t/k"), kv.transaction(forever)];
+  for (const call of calls) call.catch(({ code }) => outcomes.push(code));
+  await expect(kv.close({ signal: AbortSignal.abort() })).rejects.toMatchObject({ code: "ABORTED" });
+  expect(outcomes).toEqual(["STOPPED", "STOPPED", "STOPPED"]);
+  expect((await other?.get("t/k")) ?? "").toBe("");
+});
+
 onEveryClerk("close lets withLock and a job stop, and then frees their locks", async ({ kv, another, clock }) => {
   const other = await another?.();
   const events: string[] = [];
@@ -73,16 +92,21 @@ describe.each(Object.keys(HOLDERS))("closing under %s", (kind) => {
     ["an aborted signal", 0, (kv) => expect(kv.close({ signal: AbortSignal.abort() })).rejects.toThrow("aborted")],
     ["asyncDispose", 500, (kv) => kv[Symbol.asyncDispose]()],
     ["a pool's close", 300, (_, pool) => pool.close({ timeoutMs: 600 })],
-  ])("with %s renews the lock of a function that hangs for %d ms", (_, expectedMs, close) =>
+  ])("with %s waits for a function that hangs for %d ms, and leaves it its lock for a TTL", (_, expectedMs, close) =>
     clerkStory(1, {}, async ({ cluster, runtime }) => {
+      const { clock } = runtime;
+      const ttlMs = 6000;
       const pool = new Clerks(cluster.clientEnds(), { runtime });
       const kv = pool.make();
-      await hold(kv, kind, forever, { ttlMs: 400 });
-      const [heldMs] = await Promise.all([
-        untilFree(makeClerk(cluster.clientEnds(), { runtime }), runtime.clock),
-        close(kv, pool),
+      await hold(kv, kind, forever, { ttlMs });
+      await clock.sleep(expectedMs === 0 ? 0 : 2000);
+      const beganAt = clock.now();
+      const [heldMs, waitedMs] = await Promise.all([
+        untilFree(makeClerk(cluster.clientEnds(), { runtime }), clock),
+        close(kv, pool).then(() => clock.now() - beganAt),
       ]);
-      expect(heldMs).toBeCloseTo(expectedMs, -2);
+      expect(waitedMs).toBeCloseTo(expectedMs, -2);
+      expect(heldMs).toSatisfy((ms: number) => ms > ttlMs - 50 && ms < ttlMs + expectedMs + 100);
     }),
   );
 
@@ -100,19 +124,16 @@ describe.each(Object.keys(HOLDERS))("closing under %s", (kind) => {
       expect(heldMs).toBeCloseTo(300, -2);
     }));
 
-  test.each([
-    ["client", 500],
-    ["node", 250],
-  ])("by closing the %s frees the lock after %d ms", (what, expectedMs) =>
+  test.each(["client", "node"])("by closing the %s frees the lock after its TTL", (what) =>
     withNodes(async (cluster) => {
       const nodes = await Promise.all([1, 2, 3].map((id) => cluster.start(id)));
       const observer = cluster.connect().clerk;
       await observer.put("warm", "");
       const owner =
         what === "client" ? cluster.connect() : nodes.find((node) => node.status().groups.kv.role !== "leader");
-      await hold(owner.clerk, kind, forever);
+      await hold(owner.clerk, kind, forever, { ttlMs: 6000 });
       const [heldMs] = await Promise.all([untilFree(observer, cluster.runtime.clock), owner.close()]);
-      expect(heldMs).toBeCloseTo(expectedMs, -2);
+      expect(heldMs).toBeCloseTo(6000, -3);
     }),
   );
 

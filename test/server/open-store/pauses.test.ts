@@ -33,7 +33,29 @@ test("the first call to a store after a pause finds no key that has expired, and
   await Promise.all(stores.map((store) => store.close()));
 });
 
-test("nor does a call on either port", async () => {
+test.each(["in memory", "on disk"])("a store %s loses no lock or lease in a pause", async (kind) => {
+  await using kv = await openStore(kind === "on disk" ? { dataDir: scratch() } : {});
+  const ttlMs = 100;
+  const held = [await kv.lock("door", { ttlMs }), await kv.semaphore("pool", 1, { ttlMs }), await kv.lease({ ttlMs })];
+  await kv.put("leased", "1", { lease: held[2] });
+  const next = kv.lock("door", { ttlMs });
+  await kv.put("expiring", "1", { ttlMs });
+  const keys = async () => (await kv.list("")).entries.map(({ key }) => key);
+  const before = await keys();
+
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500);
+  expect(held.map(({ signal }) => signal.aborted)).toEqual([false, false, false]);
+  await expect.poll(keys).toEqual(before.filter((key) => key !== "expiring"));
+  expect(held.map(({ signal }) => signal.aborted)).toEqual([false, false, false]);
+
+  // A lock still ends when its key is deleted.
+  await kv.deleteRange("locks/pool/");
+  await expect.poll(() => held[1].signal.aborted).toBe(true);
+  await held[0].release();
+  expect((await next).signal.aborted).toBe(false);
+});
+
+test("after a pause, a call on either port of a node finds no key that has expired", async () => {
   const [port, etcdPort] = await freePorts(2);
   const nodes = [{ id: 1, host: "127.0.0.1", port }];
   await using _node = await startNode({ nodes, myid: 1, etcdPort, dataDir: scratch() });

@@ -1,5 +1,5 @@
 // Tests how TTLs, leases and locks end while the directory of a store is closed.
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { openStore, restore, startNode, type Store } from "../../../server/index.js";
 import { LinkNetwork, SimDisk, simulate, socketsOf } from "../../../sim/internal.js";
@@ -79,5 +79,56 @@ test(
     disk.losePower();
     await using kv = await open();
     expect([await kv.tryLock("served"), await kv.tryLock("local")]).toEqual([null, expect.anything()]);
+  }),
+);
+
+test.each(["withLock", "every"])("a function of %s that outlasts close keeps its lock for a TTL", (kind) =>
+  story(async ({ clock, open }) => {
+    const options = { ttlMs: 5000 };
+    const run = (kv: Store, work) =>
+      kind === "every" ? kv.every("t", 100, work, options) : void kv.withLock("t", options, work);
+    const closed = await open();
+    await new Promise((onStart) => run(closed, () => new Promise(onStart)));
+    await closed.close();
+    const closedAt = clock.now();
+
+    await using kv = await open();
+    await new Promise((onStart) => run(kv, onStart));
+    // A job that finds its run late also waits for other processes.
+    expect(clock.now() - closedAt).toSatisfy((ms: number) => ms > 4900 && ms < (kind === "every" ? 12_000 : 5500));
+  })(),
+);
+
+test(
+  "a lock that its own store does not expire still has its TTL in a backup, and under a node",
+  story(async ({ clock, disk, open, runtime }) => {
+    const dead = await open();
+    await dead.lock("door", { ttlMs: 3000 });
+    await clock.sleep(10_000);
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of dead.backup()) chunks.push(chunk.slice());
+    disk.losePower();
+    await restore(chunks, { dataDir: "/restored", disk: disk.mount(), runtime });
+
+    for (const dataDir of ["/data", "/restored"]) {
+      const sockets = socketsOf(new LinkNetwork(runtime).host("127.0.0.1"));
+      const nodes = [{ id: 1, host: "127.0.0.1", port: 7001 }];
+      await using node = await startNode({ nodes, myid: 1, dataDir, disk: disk.mount(), runtime, sockets });
+      expect(await node.clerk.lock("door", { timeoutMs: 5000 })).toHaveProperty("token");
+    }
+  }),
+);
+
+test(
+  "a store that has failed keeps no lock",
+  story(async ({ clock, disk, open }) => {
+    const kv = await open();
+    const lock = await kv.lock("door", { ttlMs: 3000 });
+    const onAbort = vi.fn<() => void>();
+    lock.signal.addEventListener("abort", onAbort);
+    disk.lose("/data");
+    await clock.sleep(8000);
+    await expect(kv.put("k", "")).rejects.toMatchObject({ code: "STOPPED" });
+    expect(onAbort).toHaveBeenCalledOnce();
   }),
 );
