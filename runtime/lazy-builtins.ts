@@ -1,6 +1,14 @@
 // Functions of Node's modules that are slow to load, and that many programs never use. Each loads its module when
 // called.
 
+import type { AsyncLocalStorage } from "node:async_hooks";
+
+/** Returns undefined in a browser, which has no such class. */
+export function newAsyncLocalStorage<T>(): AsyncLocalStorage<T> | undefined {
+  const hooks = (globalThis as { process?: Partial<NodeJS.Process> }).process?.getBuiltinModule?.("node:async_hooks");
+  return hooks?.AsyncLocalStorage && new hooks.AsyncLocalStorage<T>();
+}
+
 export function isIP(text: string): number {
   return process.getBuiltinModule("node:net").isIP(text);
 }

@@ -49,7 +49,7 @@ export const Known = {
   putStep: LIFETIME_OPTIONS,
   increment: [...KEY_OPTIONS, ...INCREMENT_OPTIONS],
   incrementStep: INCREMENT_OPTIONS,
-  transaction: [...KEY_OPTIONS, "endAtReturn"],
+  transaction: KEY_OPTIONS,
   list: [...KEY_OPTIONS, ...RANGE_OPTIONS, "at", "withTtl"],
   listStep: RANGE_OPTIONS,
   deleteRange: [...KEY_OPTIONS, ...BOUNDS],

@@ -79,12 +79,4 @@ export interface IncrementOptions extends KvCallOptions, IncrementBounds {
 export interface PutOptions extends KvCallOptions, Lifetime {}
 
 /** Options of `Clerk.transaction`. */
-export interface TransactionOptions extends KvCallOptions {
-  /**
-   * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons async
-   * work that uses `tx`, such as the losers of a `Promise.race` or the rest of a failed `Promise.all`. By default, the
-   * commit waits for pending reads. It includes the writes that the code awaiting such a read makes next, before it
-   * waits for a timer or for I/O.
-   */
-  readonly endAtReturn?: boolean | undefined;
-}
+export type TransactionOptions = KvCallOptions;

@@ -1,22 +1,29 @@
 // The helpers with which the parts of the clerk send requests through the service client (service/client/client.ts).
 // They send a request, build its options, and turn its result into a value or an error.
 
-import type { CallOptions, Clock } from "../../runtime/index.js";
+import { Internal, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
 import { isRefusal, LOCKS, OpAt } from "../commands.js";
 import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
 import { errorOfRefusal, NotTextError } from "../errors.js";
+import { keyedStepsOf } from "./keyed-steps.js";
+import { refuseQueueWrite } from "./locks/reserved-keys.js";
+import { SelfConflicts } from "./transactions/self-conflicts.js";
 
 export type StoreClient = Client<WriteOp, WriteResult, Query, QueryResult>;
 
 // A reply does not say which kind of request it answers. These two functions give it the type that commands.ts
 // declares.
 
+/** Every write of a key passes through here, so the rules for all writes apply here. */
 export function submit<const Op extends WriteOp>(
   client: StoreClient,
   op: Op,
   options: InternalCallOptions,
 ): Promise<ResultOf<Op> | Refusal> {
+  const steps = keyedStepsOf(op);
+  for (const step of steps) refuseQueueWrite(options.name, step);
+  SelfConflicts.noteWrites(client[Internal.pool], steps, /* isCommit: */ options.claim !== undefined);
   return client.submit(op, options) as Promise<ResultOf<Op> | Refusal>;
 }
 

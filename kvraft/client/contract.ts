@@ -240,8 +240,10 @@ export interface Clerk {
    * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit
    * atomically if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other
    * side effects. If `body` throws, nothing is written and the call rejects with that error. If `body` returns, even
-   * early, its writes are committed. The option `endAtReturn` decides what happens to reads that are still pending
-   * then.
+   * early, its writes are committed. A write after the return never commits. If a branch that `body` has not
+   * awaited makes one, directly or after a read of `tx`, nothing is written and the call rejects with
+   * `INVALID_ARGUMENT`. It also does so after a few attempts if `body` writes through the Clerk what it has read
+   * through `tx`, because no commit could succeed.
    *
    * Once `body` has used a key, this clerk's later writes to that key wait until the transaction ends. That would
    * be a deadlock if `body` itself awaited such a write. So the writes go ahead once `body` has spent 100 ms awaiting
@@ -439,7 +441,11 @@ export interface Clerk {
    * clerks.
    *
    * If the function of a `withLock` or a job is running, its signal aborts, and its lock is released once it has
-   * stopped. That wait lasts at most a second, or half of `timeoutMs` if that is less.
+   * stopped. That wait lasts at most a second, or half of `timeoutMs` if that is less. If the function runs for longer,
+   * its lock is left to expire, so that it has one more TTL before the next holder begins.
+   *
+   * If `timeoutMs` or `signal` ends the wait for the other calls, those fail with `STOPPED`, and the clerk sends
+   * nothing more.
    *
    * @example
    * ```ts

@@ -1,8 +1,6 @@
 // One run of a transaction's function, which is also the `tx` that the function receives. Its methods check their
 // arguments, and let the function read its own writes: a write only goes into a buffer, and a read lays that buffer
 // over what is stored.
-//
-// No method may gain or lose an `await`, because that would change which unawaited writes commit (late-work.ts).
 
 import { Internal, InvalidArgumentError } from "../../../runtime/index.js";
 import { INCREMENT_STEP, keepsLease, ListFlag, OpKind, PutAt, type Value } from "../../commands.js";
@@ -17,7 +15,7 @@ import { rangeOf } from "../ranges/ranges.js";
 import { putOf, type Lifetime } from "../values.js";
 import { commit } from "./commit.js";
 import type { Transaction, TransactionHost } from "./interfaces.js";
-import { delayOfBufferedRead, LateWork } from "./late-work.js";
+import { LateWork } from "./late-work.js";
 import { afterPut, hiddenKeysPredicate, withWrites, writtenKeysIn } from "./own-writes.js";
 import { NO_LIMIT } from "./range-pager.js";
 import { SnapshotReads } from "./snapshot-reads.js";
@@ -25,10 +23,6 @@ import { isIncrement, valueAfter, WriteBuffer, type Write } from "./write-buffer
 
 type Increment = readonly [key: string, by: number, atLeast: number | null, atMost: number | null];
 
-/**
- * A program can reach every public member, also through a proxy, a spread or the direct prototype. So the undocumented
- * ones must stay as they are too, and no method can move to a base class.
- */
 export class Attempt implements Transaction {
   /** Whether a read could not see this attempt's revision. It stays true even if the function catches the error. */
   hasConflict = false;
@@ -39,7 +33,7 @@ export class Attempt implements Transaction {
 
   constructor(host: TransactionHost) {
     this.#host = host;
-    this.#lateWork = new LateWork(host, this);
+    this.#lateWork = new LateWork(host);
     this.#reads = new SnapshotReads(host, this, this.#lateWork);
 
     // The methods are bound, so that `keys.map(tx.get)` and `const { put } = tx` work.
@@ -52,9 +46,9 @@ export class Attempt implements Transaction {
     this.delete = this.delete.bind(this);
   }
 
-  /** Runs the function, and ends the attempt. So each write is either part of the commit, or throws. */
+  /** Runs the function, and ends the attempt. It rejects if the function throws, or after a late write. */
   run<T>(body: (tx: Transaction) => T | Promise<T>): Promise<T> {
-    return this.#lateWork.run(() => body(this));
+    return this.#lateWork.run(() => this.#host.selfConflicts.call(this.#reads, () => body(this)));
   }
 
   /** Returns false if the transaction must run again. */
@@ -67,9 +61,7 @@ export class Attempt implements Transaction {
       return true;
     }
 
-    const isCommitted = await commit(this.#host, reads.keyConditions, reads.rangeConditions(), writes);
-    if (isCommitted) this.#lateWork.warnOfLateWrite();
-    return isCommitted;
+    return await commit(this.#host, reads.keyConditions, reads.rangeConditions(), writes);
   }
 
   /** Makes all further reads and writes of this attempt throw. */
@@ -87,13 +79,13 @@ export class Attempt implements Transaction {
 
   async get(key: string, ...surplus: unknown[]): Promise<string> {
     checkOnlyKey("tx.get", key, surplus);
-    const value = this.#isBuffered(key) ? await this.#readBuffered(key) : (await this.entry(key))?.value;
+    const value = this.#isBuffered(key) ? this.#readBuffered(key) : (await this.entry(key))?.value;
     return value === undefined ? "" : textOf("get", key, value);
   }
 
   async getJSON<T>(key: string, ...surplus: unknown[]): Promise<T | null> {
     checkOnlyKey("tx.getJSON", key, surplus);
-    const value = this.#isBuffered(key) ? await this.#readBuffered(key) : (await this.entry(key))?.value;
+    const value = this.#isBuffered(key) ? this.#readBuffered(key) : (await this.entry(key))?.value;
     return value === undefined ? null : (fromJson("tx.getJSON", key, value) as T);
   }
 
@@ -104,14 +96,9 @@ export class Attempt implements Transaction {
   }
 
   /** Returns the value of a key's buffered put, or undefined for a delete. */
-  async #readBuffered(key: string): Promise<Value | undefined> {
+  #readBuffered(key: string): Value | undefined {
     this.#checkKeyAndOpen(key);
-    const written = this.#writes.deciding(key);
-
-    this.#lateWork.beginRead();
-    await delayOfBufferedRead();
-    this.#lateWork.endRead();
-    return valueAfter(written, /* stored */ undefined);
+    return valueAfter(this.#writes.deciding(key), /* stored */ undefined);
   }
 
   /** This reads the store even for a buffered key, because an entry has the stored version and revisions. */

@@ -7,12 +7,12 @@ import type { RangeOptions } from "../call-options.js";
 import type { Range } from "../ranges/ranges.js";
 import type { Lifetime } from "../values.js";
 import type { CommitHost } from "./commit.js";
+import type { SelfConflicts } from "./self-conflicts.js";
 
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
  * transaction's own writes. Writes are buffered until the function returns, and then commit atomically.
- * If it returns while reads are pending, the commit waits for them and for the writes that directly follow, unless the
- * transaction has the option `endAtReturn`. Any later write throws.
+ * A write after the return never commits: it fails the whole transaction, or throws if the commit has been sent.
  *
  * To add to a counter that many transactions change, call `incrementOnCommit(tx, key)`. To delete a range of keys, call
  * `deleteRangeOnCommit(tx, prefix)`.
@@ -48,15 +48,8 @@ export interface TransactionHost extends CommitHost {
   /** Returns the id for the lease that implements a key's TTL. */
   readonly newLease: () => number;
   readonly runtime: Runtime;
-  /** The option `endAtReturn`: whether to commit without waiting for late reads. */
-  readonly endsAtReturn: boolean;
-  /**
-   * Warns of late reads. If they lead to a late write, the more specific `onLateWrite` warns instead. But this warning
-   * is given at once if the reads go on for long, or if the transaction times out or is aborted during them.
-   */
-  readonly onLateReads: () => void;
-  /** Called after a commit that includes a write which was made after the function had returned. */
-  readonly onLateWrite: (key: string) => void;
+  /** Tells whether the transaction's conflicts are its own function's fault. */
+  readonly selfConflicts: SelfConflicts;
   /**
    * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
    */
@@ -65,4 +58,8 @@ export interface TransactionHost extends CommitHost {
   readonly beforeRetry: () => Promise<void>;
   /** Aborts when the transaction times out or is cancelled. Undefined if it has neither a timeout nor a signal. */
   readonly signal: AbortSignal | undefined;
+  /** Waits for `work`, but rejects once `signal` aborts or the Clerk's `close` gives up. */
+  readonly unlessCancelled: <T>(work: Promise<T>) => Promise<T>;
+  /** Throws if one of those two has happened. */
+  readonly throwIfCancelled: () => void;
 }

@@ -1,96 +1,139 @@
-// Decides when an attempt of a transaction is over, if its function returns while some async work still uses `tx`:
+// Ensures that an attempt of a transaction commits just what its function did before it returned:
 //
 //     await kv.transaction((tx) => {
+//       tx.put("order", "placed");
 //       keys.forEach(async (key) => tx.put(key, (await tx.get(key)) + "!"));   // nothing awaits these
 //     });
 //
-// Such work is a *branch*, and its reads and writes are *late*. Committing at the return would lose the puts above. So,
-// as in IndexedDB, the attempt stays open while reads are pending, and for the code that directly follows them. The
-// program gets a warning. The option `endAtReturn` turns this off.
+// Async work that goes on after the return is a *branch*, and its reads and writes are *late*. The program may have
+// forgotten to await a branch, or abandoned it on purpose, as `Promise.race` does. So it would be wrong to commit with
+// a late write, and as wrong to commit without it. The transaction fails instead.
 //
-// JavaScript cannot tell whether a branch is finished, so this file counts microtasks. The counts decide which writes
-// of existing programs commit, and must not change. unawaited-writes.test.ts pins them.
+// To see such a write before the commit, the attempt stays open until no read is pending and no microtask is left. A
+// branch that waits for anything else, such as a timer, finds the attempt closed, and its next use of `tx` throws.
 
-import { onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
+import { afterMicrotasks, InvalidArgumentError, MICROTASK, Queue, type Clock } from "../../../runtime/index.js";
+import { show } from "../../errors.js";
+import { warnOnce } from "../warn-once.js";
 import type { TransactionHost } from "./interfaces.js";
 
-/**
- * An attempt outlasts its function by this many microtasks. The result of a read that has just ended may still be on
- * its way through the program's async functions to a write. Waiting for all microtasks would slow every transaction.
- */
-const GRACE_MICROTASKS = 6;
-/**
- * An attempt waits for late reads in rounds, because each may lead to another. After this many rounds they may never
- * end, so the warning is given at once.
- */
-const MAX_SILENT_ROUNDS = 10;
-const RESOLVED = Promise.resolve();
+/** An attempt waits for late reads in rounds, because each may lead to another. After this many they may never end. */
+const MANY_ROUNDS = 100;
 
-/**
- * Awaiting this takes two microtasks. A read of a buffered write needs no request, but must be waited for like any
- * other. `run` looks for pending reads one microtask after the function returns, so that read stays pending for two.
- */
-export function delayOfBufferedRead(): Promise<void> {
-  return RESOLVED.then(() => {});
+const ADVICE =
+  "Await all its work: instead of items.forEach(async ...), write await Promise.all(items.map(async ...)). " +
+  "To cancel a transaction, throw, and catch the error outside its function";
+
+const ENDLESS_READS = `a transaction cannot commit, because its function has returned but tx keeps reading. ${ADVICE}`;
+
+function lateWriteError(key: string): Error {
+  return new InvalidArgumentError(
+    `the transaction wrote nothing, because ${show(key)} was written through tx after its function had returned. ${ADVICE}`,
+  );
 }
 
-/** Resolves once all microtasks have run, also those that others add. Fake timers do not hold it up. */
-function afterMicrotasks({ clock }: Runtime): Promise<void> {
-  return realClockOf(clock).sleep(0);
+/** Attempts that return together share one wait, so that their commits share one request. */
+const microtaskWaits = new WeakMap<Clock, Promise<void>>();
+
+/** Resolves once no microtask is left. The caller must be in a microtask, or a shared wait could end before those. */
+function untilNoMicrotasks(clock: Clock): Promise<void> {
+  let wait = microtaskWaits.get(clock);
+  if (wait !== undefined) return wait;
+
+  wait = new Promise((resolve) => {
+    afterMicrotasks(clock, () => {
+      microtaskWaits.delete(clock);
+      resolve();
+    });
+  });
+  microtaskWaits.set(clock, wait);
+  return wait;
 }
 
-interface OpenAttempt {
-  readonly hasConflict: boolean;
-  end(): void;
+function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
+  return typeof (value as Partial<PromiseLike<T>> | null | undefined)?.then === "function";
+}
+
+/** Unlike `Promise.resolve`, this adds no microtasks to a promise of another realm, such as a test runner's sandbox. */
+function promiseOf<T>(thenable: PromiseLike<T>): Promise<T> {
+  const isPromise = Reflect.get(thenable, Symbol.toStringTag) === "Promise";
+  return isPromise ? (thenable as Promise<T>) : Promise.resolve(thenable);
 }
 
 export class LateWork {
   readonly #host: TransactionHost;
-  readonly #attempt: OpenAttempt;
-  /** How far the function has come. It only moves on, from left to right. */
-  #phase: "running" | "returned" | "leftReadsPending" = "running";
+  /** "awaited" means that the function has returned a promise, which is not known to have settled. */
+  #phase: "called" | "awaited" | "returned" = "called";
   /** This is no phase, because a timeout can close the attempt in any phase, while the function goes on. */
   #isClosed = false;
   #pendingReads = 0;
   #onReadsEnded: (() => void) | undefined;
+  /** The keys of the writes that may be late, oldest first. See `noteWrite`. */
+  #unconfirmedKeys: Queue<string> | undefined;
   #firstLateKey: string | undefined;
 
-  constructor(host: TransactionHost, attempt: OpenAttempt) {
+  constructor(host: TransactionHost) {
     this.#host = host;
-    this.#attempt = attempt;
   }
 
-  /** If `body` throws, this waits for nothing, and leaves it to the caller to end the attempt. */
-  async run<T>(body: () => T | Promise<T>): Promise<T> {
-    const result = await body();
-    this.#phase = "returned";
+  /**
+   * Runs the function, waits for its branches, and closes the attempt. If the function throws, this waits for nothing,
+   * and leaves it to the caller to close the attempt.
+   * @throws InvalidArgumentError after a late write.
+   */
+  async run<T>(body: () => T | PromiseLike<T>): Promise<T> {
+    const result = await this.#call(body);
 
-    if (!this.#host.endsAtReturn) {
-      // A branch may be between a read's result and its next use of `tx`, so it gets a few microtasks. Once a read is
-      // pending, the longer wait takes over.
-      for (let i = 0; i < GRACE_MICROTASKS && this.#pendingReads === 0; i++) await RESOLVED;
-      if (this.#pendingReads > 0) await this.#awaitLateReads();
+    const { runtime } = this.#host;
+    await untilNoMicrotasks(runtime.clock);
+    // The branches may finish even after a late write. Their errors on a closed attempt would be unhandled.
+    for (let round = 1; this.#pendingReads > 0; round++) {
+      if (round >= MANY_ROUNDS && this.#firstLateKey !== undefined) break;
+      if (round === MANY_ROUNDS) warnOnce(runtime, "endless reads", ENDLESS_READS);
+      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
+      await untilNoMicrotasks(runtime.clock);
     }
-    this.#attempt.end();
+
+    this.close();
+    this.#host.throwIfCancelled();
+    if (this.#firstLateKey !== undefined) throw lateWriteError(this.#firstLateKey);
     return result;
   }
 
-  async #awaitLateReads(): Promise<void> {
-    this.#phase = "leftReadsPending";
-    const { signal, onLateReads: warn } = this.#host;
-
-    // These reads may be the cause of a timeout, so the warning must come before the caller gets that error.
-    const release = signal && onAbort(signal, warn);
-    for (let round = 0; this.#pendingReads > 0; round++) {
-      if (round === MAX_SILENT_ROUNDS) warn();
-      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
-      // Let the code that follows those reads run. It may write, or read again.
-      await afterMicrotasks(this.#host.runtime);
+  /** Calls the function, and notes its return as early as JavaScript shows it. */
+  #call<T>(body: () => T | PromiseLike<T>): T | Promise<T> {
+    const result = body();
+    if (!isThenable(result)) {
+      this.#onReturned();
+      return result;
     }
-    release?.();
 
-    // After a late write, the commit gives a warning of its own. After a conflict, the function runs again anyway.
-    if (this.#firstLateKey === undefined && !this.#attempt.hasConflict) warn();
+    this.#phase = "awaited";
+    const returned = promiseOf(result).then((value) => {
+      this.#onReturned();
+      return value;
+    });
+    // The function may wait forever for something other than the store.
+    return this.#host.unlessCancelled(returned);
+  }
+
+  #onReturned(): void {
+    this.#phase = "returned";
+    this.#firstLateKey = this.#unconfirmedKeys?.shift();
+  }
+
+  /**
+   * An async function's return shows only in a microtask, and branches may run before that one. But microtasks run in
+   * order. So a write is in time just if a microtask that it queues runs before the one that reports the return.
+   */
+  noteWrite(key: string): void {
+    if (this.#phase === "returned") {
+      this.#firstLateKey ??= key;
+    } else if (this.#phase === "awaited") {
+      const keys = (this.#unconfirmedKeys ??= new Queue());
+      keys.push(key);
+      void MICROTASK.then(() => keys.shift());
+    }
   }
 
   /** Once the attempt is closed, every use of its `tx` throws. */
@@ -102,9 +145,9 @@ export class LateWork {
     this.#isClosed = true;
   }
 
-  /** Whether the function has returned before its reads. Nothing may be left to handle their errors. */
-  get hasLateReads(): boolean {
-    return this.#phase === "leftReadsPending";
+  /** Whether the function has returned. Nothing may be left to handle the error of a read then. */
+  get hasReturned(): boolean {
+    return this.#phase === "returned";
   }
 
   beginRead(): void {
@@ -114,14 +157,5 @@ export class LateWork {
   endRead(): void {
     this.#pendingReads--;
     if (this.#pendingReads === 0) this.#onReadsEnded?.();
-  }
-
-  noteWrite(key: string): void {
-    if (this.#phase !== "running") this.#firstLateKey ??= key;
-  }
-
-  /** Call this after a commit. The program may have meant its return to abandon the late writes. */
-  warnOfLateWrite(): void {
-    if (this.#firstLateKey !== undefined) this.#host.onLateWrite(this.#firstLateKey);
   }
 }

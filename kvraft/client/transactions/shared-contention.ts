@@ -33,7 +33,7 @@ export class SharedContention {
         : `${show(key)} keeps changing`;
     this.store.runtime.warn?.(
       `a transaction has run ${WARN_AFTER_ATTEMPTS} times and still retries, because ${cause}. ` +
-        "If its function writes there through a Clerk, it conflicts with itself; write through tx instead",
+        "If its function writes there through another client, it conflicts with itself; write through tx instead",
     );
   }
 }

@@ -3,8 +3,6 @@
 //
 // Each read leaves a *condition* under which its result still holds. The commit sends these, and the store checks them.
 // If a read cannot see the revision at all, that is a *conflict*, and the function must run again.
-//
-// No method may gain or lose an `await`, because that would change which unawaited writes commit (late-work.ts).
 
 import { KeyMap } from "../../../runtime/index.js";
 import { RangeConditionAt } from "../../commands.js";
@@ -44,7 +42,7 @@ export class SnapshotReads {
     return [...this.#rangeConditions.values()];
   }
 
-  /** The caller must pass the row to `dependOnKey`. Doing that here would cost a microtask (late-work.ts). */
+  /** The caller must pass the row to `dependOnKey`. Doing that here would cost a promise for each read. */
   readKey(key: string): Promise<EntryResult> {
     return this.#read(key, /* isPrefix */ false, (at) => this.#host.read(key, at));
   }
@@ -108,7 +106,7 @@ export class SnapshotReads {
    * a conflict or a timeout that is needless, because the transaction itself deals with the cause.
    */
   #isAbandoned(): boolean {
-    return this.#lateWork.hasLateReads && (this.#attempt.hasConflict || this.#host.signal?.aborted === true);
+    return this.#lateWork.hasReturned && (this.#attempt.hasConflict || this.#host.signal?.aborted === true);
   }
 
   #unlessCompacted<T extends Found>(result: T | Compacted): T {

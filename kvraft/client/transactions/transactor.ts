@@ -9,8 +9,9 @@
 // - `Contender` queues the transaction behind those of other clerks after repeated conflicts.
 // - `StaleReads` notices that a read has missed a write of this clerk, so that the commit would fail.
 // - `HeldCommits` cancels a held commit when an earlier transaction changes a key that it has read.
+// - `SelfConflicts` fails a transaction whose own function makes each of its commits fail.
 
-import { Internal, KeySet, within, visibleJson } from "../../../runtime/index.js";
+import { Internal, KeySet, onAbort, within } from "../../../runtime/index.js";
 import type { CallOptions, Runtime, Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span as KeysAndPrefixes } from "../../../service/internal.js";
 import { isIncrementRefusal, OpAt, OpKind, QueryKind } from "../../commands.js";
@@ -22,12 +23,12 @@ import { Contender } from "./contention.js";
 import type { SharedContention } from "./shared-contention.js";
 import type { FinalCommits } from "./final-commits.js";
 import { listQueryOf, type Range } from "../ranges/ranges.js";
+import { SelfConflicts } from "./self-conflicts.js";
 import { StaleReads } from "./stale-reads.js";
 import type { Transaction, TransactionHost } from "./interfaces.js";
 import { transact } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
 import { errorOfIncrement, isIncrement, isRangeDelete, type Write } from "./write-buffer.js";
-import { warnOnce } from "../warn-once.js";
 
 /** The state that the transactions of one clerk share. */
 export interface TransactionContext {
@@ -36,16 +37,6 @@ export interface TransactionContext {
   readonly finalCommits: FinalCommits;
   readonly newLease: () => number;
 }
-
-const LATE_ADVICE =
-  "To refuse the late writes of branches that Promise.race or a caught error has abandoned, pass { endAtReturn: true }. " +
-  "Await each read that you need; instead of items.forEach(async ...), write await Promise.all(items.map(async ...))";
-
-const LATE_READS = `a transaction's function has returned while reads of tx were pending, so its commit waits for them. ${LATE_ADVICE}`;
-
-const lateWriteOf = (key: string): string =>
-  `a transaction has committed a write of ${visibleJson(key)} that was made after its function had returned. ` +
-  `Only a throw cancels a transaction; a return commits it. ${LATE_ADVICE}`;
 
 /**
  * Runs `body` until an attempt commits, within the limits of `options`. `name` is the call's name in error messages.
@@ -81,7 +72,7 @@ class ClerkHost implements TransactionHost {
   readonly runtime: Runtime;
   readonly order: TransactionOrder;
   readonly newLease: () => number;
-  readonly endsAtReturn: boolean;
+  readonly selfConflicts: SelfConflicts;
   readonly signal: AbortSignal | undefined;
   /** commit.ts sets this when it finds that the cluster version is too low for increments. */
   lacksIncrements = false;
@@ -116,7 +107,7 @@ class ClerkHost implements TransactionHost {
     this.order = new TransactionOrder(this.runtime.clock, (onBlocking) => shared.client.claim(onBlocking));
     this.#contender = new Contender(shared.contention, this.order, options.timeoutMs ?? Infinity);
     this.newLease = shared.newLease;
-    this.endsAtReturn = Boolean(options.endAtReturn);
+    this.selfConflicts = new SelfConflicts(shared.client[Internal.pool]);
     this.signal = callOptions.signal;
   }
 
@@ -188,11 +179,22 @@ class ClerkHost implements TransactionHost {
     this.#shared.finalCommits.onRefused(this.#lastKey as string);
   }
 
-  /** This is an arrow function, because the attempt passes it on as a listener. */
-  readonly onLateReads = (): void => warnOnce(this.runtime, "late reads", LATE_READS);
+  unlessCancelled<T>(work: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const signals = this.#cancellingSignals;
+      const removers = signals.map((signal) => onAbort(signal, () => reject(signal.reason as Error)));
+      void work.then(resolve, reject).then(() => removers.forEach((remove) => remove()));
+      this.throwIfCancelled();
+    });
+  }
 
-  onLateWrite(key: string): void {
-    warnOnce(this.runtime, "a late write", lateWriteOf(key));
+  throwIfCancelled(): void {
+    for (const signal of this.#cancellingSignals) if (signal.aborted) throw signal.reason as Error;
+  }
+
+  get #cancellingSignals(): AbortSignal[] {
+    const givenUp = this.#shared.client[Internal.givenUp];
+    return this.signal === undefined ? [givenUp] : [this.signal, givenUp];
   }
 
   beforeRetry(): Promise<void> {
@@ -210,6 +212,7 @@ class ClerkHost implements TransactionHost {
 
   /** Gives up the transaction's locks, and its place in the clerk's call order. */
   end(): void {
+    this.selfConflicts.onReturned();
     this.#contender.end();
     this.order.end();
   }

@@ -6,11 +6,11 @@ import { expect, test } from "vitest";
 import { makeClerk, type Clerk } from "../../../kvraft/index.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 
-const story = (tell: (clerk: Clerk, warnings: string[]) => Promise<void>) => () =>
-  clerkStory(1, { size: 1 }, ({ cluster, runtime }) => {
+const story = (tell: (clerk: Clerk, warnings: string[], other: Clerk) => Promise<void>) => () =>
+  clerkStory(1, { size: 1 }, ({ cluster, runtime, clerk }) => {
     const warnings: string[] = [];
     const warn = (message: string): void => void warnings.push(message);
-    return tell(makeClerk(cluster.clientEnds(), { runtime: { ...runtime, warn } }), warnings);
+    return tell(makeClerk(cluster.clientEnds(), { runtime: { ...runtime, warn } }), warnings, clerk);
   });
 
 test(
@@ -94,13 +94,13 @@ test(
   }),
 );
 
-test.each(["get", "list"] as const)("a transaction that conflicts with itself warns once, and goes on: %s", (read) =>
-  story(async (clerk, warnings) => {
+test.each(["get", "list"] as const)("a transaction that keeps losing warns once, and goes on: %s", (read) =>
+  story(async (clerk, warnings, other) => {
     const conflict = (times: number): Promise<void> =>
       clerk.transaction(async (tx) => {
         tx.put("report", await tx.get("quiet"));
         await tx[read]("visits");
-        if (times-- > 0) await clerk.increment("visits");
+        if (times-- > 0) await other.increment("visits");
       });
     await conflict(5);
     expect(warnings).toEqual([]);

@@ -8,6 +8,7 @@ import { makePaxos } from "../../../paxos/index.js";
 import { makeRaft } from "../../../raft/index.js";
 import { SLICE_WORK } from "../../../runtime/index.js";
 import { mostWorkPerTurn } from "../../harness/turns.js";
+import { putQueueKeys } from "../../harness/sim/queue-keys.js";
 import { deletes, fill, SMALL, times, withServer } from "./pausing-server.js";
 
 describe.each([
@@ -113,8 +114,8 @@ test("lists at an earlier revision skip newer keys in slices, before their first
 test("a long wait queue is read in slices, and its waiter follows the changes made meanwhile", () =>
   withServer(makeRaft, SMALL, async ({ clerk, runtime }) => {
     const writer = clerk();
-    const keysOf = (batch: number) => times(1000, (i) => ["put", `locks/a/${batch}-${i}`, ""] as const);
-    await Promise.all(times(12, (batch) => writer.compare([], keysOf(batch))));
+    const keysOf = (batch: number) => times(1000, (i) => `locks/a/${batch}-${i}`);
+    await Promise.all(times(12, (batch) => putQueueKeys(writer, keysOf(batch))));
     const most = await mostWorkPerTurn(async () => {
       let isHeld = false;
       const locked = clerk()

@@ -227,3 +227,12 @@ test(
     expect([seen, resumed]).toEqual([keys, 1]);
   }),
 );
+
+test("an import refuses a key that would block a lock, and writes nothing", async () => {
+  const { run, clerk } = await startStore();
+  const file = join(scratch(), "keys.jsonl");
+  writeFileSync(file, '{"key":"locks/door","value":"1"}\n{"key":"locks/door/state","value":"open"}\n');
+  const { code, err } = await run(["import", file]);
+  expect([code === 0, err]).toEqual([false, expect.stringMatching(/line 2.*would block a lock or a job; rename it/)]);
+  expect((await clerk.list("")).entries).toEqual([]);
+});

@@ -5,6 +5,7 @@
 
 import type { Command } from "commander";
 
+import { isLockKey } from "../../../kvraft/client/locks/reserved-keys.js";
 import type { Entry } from "../../../kvraft/internal.js";
 import {
   boolean,
@@ -29,7 +30,7 @@ import type { ProgressBar } from "../progress.js";
 import { isUnknownRequest, readableParts, resumingScan, withProgress } from "../survey/reading.js";
 import { checkArguments } from "../value.js";
 import { batchesOf } from "./batches.js";
-import { endLine, headerLine, isLockKey, recordLine } from "./format.js";
+import { endLine, headerLine, recordLine } from "./format.js";
 
 const exportFlags = {
   prefix: setting(nonEmpty, undefined, "<prefix>", "export only the keys with this prefix"),

@@ -2,7 +2,8 @@
 // promises the end mark, so a file that was cut off is noticed. A file that a person or another program has written
 // needs neither. An import also takes the output of `kvraft list --json`, which is one line with all its entries.
 
-import { isInQueue, isTtl, JOBS, LOCKS, MAX_TTL_MS } from "../../../kvraft/commands.js";
+import { isLockKey } from "../../../kvraft/client/locks/reserved-keys.js";
+import { isTtl, MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { keyFromBytes, keyToBytes, type Value } from "../../../kvraft/internal.js";
 import { formatTimeOfDay, InvalidArgumentError, isWellFormed, visible } from "../../../runtime/index.js";
 import { fieldOf } from "../keys/cells.js";
@@ -35,10 +36,6 @@ export function recordLine({ key, value, expiresAtMs }: KeyRecord): string {
   return `${visible(JSON.stringify({ ...name, ...fieldOf(value), expiresAt }))}\n`;
 }
 
-export function isLockKey(key: string): boolean {
-  return (key.startsWith(LOCKS) || key.startsWith(JOBS)) && isInQueue(key.slice(0, key.lastIndexOf("/") + 1), key);
-}
-
 type Fields = Readonly<Record<string, unknown>>;
 
 const FIELDS = ["key", "keyBase64", "value", "base64", "expiresAt", "ttlMs"];
@@ -67,7 +64,7 @@ export class RecordParser {
       this.#end(fields["keys"]);
     } else {
       const { entries } = fields;
-      const records = Array.isArray(entries) ? entries.map(listedRecordOf) : [recordOf(fields)];
+      const records = Array.isArray(entries) ? entries.map(listedRecordOf) : [exportedRecordOf(fields)];
       if (this.#keys !== null) this.#keys += records.length;
       return records;
     }
@@ -142,6 +139,15 @@ function recordOf(fields: Fields): KeyRecord {
   const key = textOrBytes(fields, "key", "keyBase64");
   const value = textOrBytes(fields, "value", "base64");
   return { key: typeof key === "string" ? key : keyFromBytes(key), value, ...lifetimeOf(fields) };
+}
+
+/** An export leaves out the keys of a lock's holders. So a key in a wait queue is data, which must not be skipped. */
+function exportedRecordOf(fields: Fields): KeyRecord {
+  const record = recordOf(fields);
+  if (!isLockKey(record.key)) return record;
+  throw new InvalidArgumentError(
+    `the key ${shown(record.key)} would block a lock or a job; rename it in the file, or remove its line`,
+  );
 }
 
 /**

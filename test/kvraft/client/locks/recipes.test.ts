@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { JobRunner } from "../../../../kvraft/client/jobs/every.js";
 import type { Clerk, Holder, JobRun } from "../../../../kvraft/index.js";
 import { story } from "../../../harness/sim/store-story.js";
+import { putQueueKeys } from "../../../harness/sim/queue-keys.js";
 
 describe("locks", () => {
   test(
@@ -87,10 +88,7 @@ describe("locks", () => {
       const clerk = make();
       for (let i = 0; i < 8; i++) {
         const keys = Array.from({ length: 1000 }, (_, j) => `locks/job/-${i}${j}`);
-        await clerk.compare(
-          [],
-          keys.map((key) => ["put", key, ""]),
-        );
+        await putQueueKeys(clerk, keys);
       }
       let token = 0;
       const last = clerk.lock("job").then((lock) => (token = lock.token));

@@ -88,7 +88,7 @@ describe("syncs are shared", () => {
         await runtime.clock.sleep(i);
         const began = runtime.clock.now();
         const sold = clerk.transaction((tx) => (incrementOnCommit(tx, "k"), write(tx)));
-        await runtime.clock.sleep(0);
+        await runtime.clock.sleep(0.1);
         expect(await clerk.get("k")).toBe(`${i + 1}`);
         await sold;
         return runtime.clock.now() - began;

@@ -1,3 +1,5 @@
+import { AsyncResource } from "node:async_hooks";
+
 import { describe, expect, test } from "vitest";
 
 import { incrementOnCommit, type Clerk, type Transaction } from "../../../../kvraft/index.js";
@@ -300,10 +302,12 @@ describe("the error of a transaction", () => {
   ])("that %s starves with %s blames the writers of %s", (writer, writes, place, timeouts) =>
     forSeeds(1, async (runtime) => {
       const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
+      // A write that the function itself made would fail the transaction, instead of starving it.
+      const outsideTransaction = AsyncResource.bind((write: () => Promise<unknown>) => write());
       const copy = async (tx: Transaction): Promise<void> => {
         await READS[place]!(tx);
         // The clerk's own write passes a transaction whose function stays idle.
-        await WRITES[writes]!(writer === "its own clerk" ? clerk : other);
+        await outsideTransaction(() => WRITES[writes]!(writer === "its own clerk" ? clerk : other));
         tx.put("copy", "");
       };
       for (const timeoutMs of timeouts) {

@@ -1,103 +1,146 @@
-// @module-tag slow
-//
-// Counts of microtasks decide whether a write that a transaction's function has not awaited is part of the commit.
-// Programs depend on those counts without knowing, so each case pins the last microtask at which a write commits.
+// A write after the function's return fails the transaction, however many microtasks lie between the two.
 
-import { describe, expect, test } from "vitest";
+import { runInNewContext } from "node:vm";
 
-import type { Transaction } from "../../../../kvraft/index.js";
+import { expect, test } from "vitest";
+
+import { deleteRangeOnCommit, incrementOnCommit, type Transaction } from "../../../../kvraft/index.js";
 import { simulate } from "../../../../sim/index.js";
 import { SEED } from "../../../harness/runner/depth.js";
 import { oneServer } from "../../../harness/sim/distant-clerks.js";
 
-/** A write that commits after this many microtasks commits after any number. */
-const MANY = 20;
+const LATE = { code: "INVALID_ARGUMENT", maybeApplied: false, message: expect.stringContaining("Await all its work") };
+const ForeignPromise = runInNewContext("Promise");
+
+const story = (tell) => () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const warnings: string[] = [];
+    const clerk = oneServer(runtime).clerk({ warn: (message) => void warnings.push(message) });
+    await clerk.put("stored", "1");
+    await tell({ clerk, warnings, clock: runtime.clock });
+  });
+
+async function microtasks(count: number): Promise<void> {
+  for (let i = 0; i < count; i++) await Promise.resolve();
+}
 
 /** The read with which the unawaited code begins. It then waits for some microtasks, and writes. */
 const STARTS = {
   nothing: () => undefined,
   "a get": (tx: Transaction) => tx.get("stored"),
-  "a getJSON": (tx: Transaction) => tx.getJSON("stored"),
-  "an entry": (tx: Transaction) => tx.entry("stored"),
   "a list": (tx: Transaction) => tx.list("stored"),
-  "a get of a buffered put": (tx: Transaction) => tx.get("buffered"),
-  "a getJSON of a buffered put": (tx: Transaction) => tx.getJSON("buffered"),
+  "two reads": (tx: Transaction) => tx.entry("stored").then(() => tx.getJSON("stored")),
+  "a get of a buffered put": (tx: Transaction) => tx.get("head"),
 };
 
-/** How the function ends after it has started the branch. */
+/** Each kind of function waits for something, and then calls `onReturn` as the last thing that it does. */
 const ENDS = {
-  "at once": () => undefined,
-  "after one microtask": () => Promise.resolve().then(() => {}),
-  "after its own buffered get": (tx: Transaction) => tx.get("buffered"),
-  "after its own get": (tx: Transaction) => tx.get("stored"),
+  "a plain function": (_, onReturn) => onReturn(),
+  "an async function": async (_, onReturn) => onReturn(),
+  "one await": async (_, onReturn) => onReturn(await Promise.resolve()),
+  "many awaits": async (_, onReturn) => onReturn(await microtasks(5)),
+  "its own get": async (tx, onReturn) => onReturn(await tx.get("stored")),
+  "another realm's promise": (_, onReturn) => ForeignPromise.resolve().then(onReturn),
 };
 
-/** Returns the most microtasks after which the branch's write commits, "never" or "always". */
-function lastCommitting(start, end, options): Promise<number | string> {
-  return simulate({ seed: SEED }, async (runtime) => {
-    const clerk = oneServer(runtime).clerk({ warn: () => {} });
-    await clerk.put("stored", "1");
+test.each(Object.keys(STARTS))("a write that follows %s commits just if it precedes the return", (start) =>
+  story(async ({ clerk }) => {
+    const outcomes = new Set<boolean>();
+    for (const [name, end] of Object.entries(ENDS)) {
+      for (const count of [0, 1, 2, 3, 4, 5, 6, 7, 8, 1000]) {
+        const value = `${name}, ${count}`;
+        let hasReturned = false;
+        let isInTime;
+        const branch = async (tx: Transaction): Promise<void> => {
+          await STARTS[start](tx);
+          for (let i = 0; i < count; i++) await Promise.resolve();
+          isInTime = !hasReturned;
+          tx.put("line", value);
+        };
+        const error = await clerk
+          .transaction((tx) => {
+            tx.put("head", value);
+            void branch(tx);
+            return end(tx, () => void (hasReturned = true));
+          })
+          .catch((thrown) => thrown);
 
-    const commits: boolean[] = [];
-    for (let microtasks = 0; microtasks <= MANY; microtasks++) {
-      const key = `late/${microtasks}`;
-      const branch = async (tx: Transaction): Promise<void> => {
-        await start(tx);
-        for (let i = 0; i < microtasks; i++) await Promise.resolve();
-        tx.put(key, "written");
-      };
-
-      let outcome;
-      await clerk.transaction((tx) => {
-        tx.put("buffered", "2");
-        outcome = branch(tx).then(
-          () => "written",
-          (error) => error.message,
-        );
-        return end(tx);
-      }, options);
-
-      // No write is lost in silence: it is stored, or it has thrown.
-      const isStored = (await clerk.get(key)) === "written";
-      expect(await outcome).toMatch(isStored ? /^written$/ : /^this transaction has ended/);
-      commits.push(isStored);
+        const areStored = [(await clerk.get("head")) === value, (await clerk.get("line")) === value];
+        expect({ value, areStored, error }).toMatchObject({
+          areStored: [isInTime, isInTime],
+          error: isInTime ? undefined : LATE,
+        });
+        outcomes.add(isInTime);
+      }
     }
+    expect(outcomes).toContain(false);
+  })(),
+);
 
-    const firstRefused = commits.indexOf(false);
-    if (firstRefused === -1) return "always";
-    expect(commits.slice(firstRefused)).not.toContain(true);
-    return firstRefused === 0 ? "never" : firstRefused - 1;
-  });
-}
+test.each<[string, (tx: Transaction) => void]>([
+  ["putJSON", (tx) => tx.putJSON("stored", 2)],
+  ["delete", (tx) => tx.delete("stored")],
+  ["incrementOnCommit", (tx) => incrementOnCommit(tx, "stored")],
+  ["deleteRangeOnCommit", (tx) => deleteRangeOnCommit(tx, "stored")],
+])("a late %s fails a transaction that has no other write", (_, write) =>
+  story(async ({ clerk }) => {
+    const late = clerk.transaction((tx) => void tx.get("other").then(() => write(tx)));
+    await expect(late).rejects.toMatchObject({ ...LATE, message: expect.stringContaining('"stored" was written') });
+    expect(await clerk.get("stored")).toBe("1");
+  })(),
+);
 
-// Each row has one result for each of `ENDS`.
-const WAITING = [
-  ["nothing", [6, 7, 9, "always"]],
-  ["a get", ["always", "always", "always", 6]],
-  ["a getJSON", ["always", "always", "always", 6]],
-  ["an entry", ["always", "always", "always", 7]],
-  ["a list", ["always", "always", "always", 6]],
-  ["a get of a buffered put", ["always", 4, 6, "always"]],
-  ["a getJSON of a buffered put", ["always", 4, 6, "always"]],
-];
-const ENDING_AT_RETURN = [
-  ["nothing", [0, 1, 3, "always"]],
-  ["a get", ["never", "never", "never", 0]],
-  ["a getJSON", ["never", "never", "never", 0]],
-  ["an entry", ["never", "never", "never", 1]],
-  ["a list", ["never", "never", "never", 0]],
-  ["a get of a buffered put", ["never", "never", 0, "always"]],
-  ["a getJSON of a buffered put", ["never", "never", 0, "always"]],
-];
+test(
+  "a function may return any thenable",
+  story(async ({ clerk }) => {
+    // oxlint-disable-next-line unicorn/no-thenable -- query builders return such objects
+    const result = await clerk.transaction((tx) => ({ then: (resolve) => void resolve(tx.get("stored")) }));
+    expect(result).toBe("1");
+  }),
+);
 
-describe.each([
-  ["by default", {}, WAITING],
-  ["with a timeout", { timeoutMs: 5000 }, WAITING],
-  ["with endAtReturn", { endAtReturn: true }, ENDING_AT_RETURN],
-])("%s", (_, options, rows) => {
-  test.each(rows)("a write that follows %s commits up to %j microtasks later", async (start, expected) => {
-    const results = [];
-    for (const end of Object.values(ENDS)) results.push(await lastCommitting(STARTS[start], end, options));
-    expect(results).toEqual(expected);
-  });
-});
+test(
+  "a write after a timer throws, and the rest has committed",
+  story(async ({ clerk, clock }) => {
+    let branch;
+    await clerk.transaction((tx) => {
+      tx.put("head", "1");
+      branch = clock.sleep(1).then(() => tx.put("line", "1"));
+      branch.catch(() => {});
+    });
+    await expect(branch).rejects.toThrow("this transaction has ended");
+    expect([await clerk.get("head"), await clerk.get("line")]).toEqual(["1", ""]);
+  }),
+);
+
+test(
+  "late reads that go on for long cause a warning, and the transaction commits after them",
+  story(async ({ clerk, warnings }) => {
+    const readOften = (count: number) =>
+      clerk.transaction((tx) => {
+        tx.put("reads", String(count));
+        void (async () => {
+          for (let i = 0; i < count; i++) await tx.get("stored");
+        })();
+      });
+    await readOften(20);
+    expect(warnings).toEqual([]);
+    await readOften(150);
+    expect(warnings).toEqual([expect.stringContaining("tx keeps reading")]);
+    expect(await clerk.get("reads")).toBe("150");
+  }),
+);
+
+test(
+  "a branch that never stops writing fails the transaction",
+  story(async ({ clerk, clock }) => {
+    let branch;
+    const writeForever = async (tx) => {
+      for (;;) tx.put("copy", await tx.get("stored"));
+    };
+    const endless = clerk.transaction((tx) => void (branch = writeForever(tx).catch((error) => error.message)));
+    await expect(endless).rejects.toMatchObject(LATE);
+    await clock.sleep(100);
+    expect(await branch).toContain("this transaction has ended");
+  }),
+);

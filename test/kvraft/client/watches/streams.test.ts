@@ -15,6 +15,7 @@ import { clerkStory, type ClerkWorld } from "../../../harness/sim/clerk-story.js
 import { forSeeds } from "../../../harness/sim/seeds.js";
 import { Tap, type TappedCall } from "../../../harness/sim/tapped-end.js";
 import { eventually, track } from "../../../harness/waiting.js";
+import { putQueueKeys } from "../../../harness/sim/queue-keys.js";
 
 const MIB = 1 << 20;
 const small = { ...NO_LIMITS, historyBytes: 10_000 };
@@ -386,7 +387,10 @@ test("an idle watch with progress reports the store's revision every few seconds
 
 test("tryLock reads a few keys, however long the queue and whatever is nested in it", () =>
   clerkStory(1, { size: 1 }, async ({ clerk, tap }) => {
-    await Promise.all(Array.from({ length: 500 }, (_, i) => clerk.put(`locks/door/0/${i}`, "")));
+    await putQueueKeys(
+      clerk,
+      Array.from({ length: 500 }, (_, i) => `locks/door/0/${i}`),
+    );
     let bytes = 0;
     tap.onReply = (reply) => ((bytes += encode(reply).length), reply);
     expect(await clerk.tryLock("door")).not.toBeNull();
