@@ -38,6 +38,7 @@ install_packed() {
   node .ci/readme-block.mjs "Time in a test" js docs/use/unit-tests.md >"$scratch/app/timed-test.mjs" || return
   node .ci/readme-block.mjs "In your own program" js docs/use/cluster.md >"$scratch/app/three-nodes.mjs" || return
   node .ci/readme-block.mjs "Locks that survive crashes" js docs/use/locks-and-jobs.md >"$scratch/app/lock.mjs" || return
+  node .ci/readme-block.mjs "Live settings" js docs/use/services.md >"$scratch/app/live-settings.mts" || return
   node .ci/readme-block.mjs "A real cluster" bash docs/use/cluster.md >"$scratch/app/cluster.sh" || return
   node .ci/readme-block.mjs "The command line against it" bash docs/use/cluster.md >"$scratch/app/commands.sh" || return
   node .ci/readme-block.mjs "A complete example" js docs/use/your-protocol.md >"$scratch/app/protocol.mjs" || return
@@ -135,11 +136,15 @@ run_partition_copy() ( # EXAMPLES [EDIT]
   npm_config_yes=true npm_config_before=$PUBLISHED_BEFORE timeout 300 bash -c "$command"
 )
 
+strict_tsc() { # ARGUMENT...
+  "$top/node_modules/.bin/tsc" --ignoreConfig --strict --target es2023 --module nodenext \
+    --types node --typeRoots "$top/node_modules/@types" "$@"
+}
+
 # Compiles a copy of the example, because Node 20 runs no TypeScript, and with it the other uses of `rsm`.
 run_typed_ledger() {
   cp node_modules/kvraft/examples/ledger.mts . || return
-  "$top/node_modules/.bin/tsc" --ignoreConfig --strict --target es2023 --module nodenext \
-    --types node --typeRoots "$top/node_modules/@types" --outDir typed-ledger ledger.mts rsm-types.mts || return
+  strict_tsc --outDir typed-ledger ledger.mts rsm-types.mts || return
   timeout 120 node typed-ledger/ledger.mjs
 }
 

@@ -2,6 +2,7 @@
 // of them is stopped in the middle of a sale, and nothing is sold twice: an order and what is left in stock change as
 // one. Needs Express: npm install express
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -16,12 +17,14 @@ async function startServer(id) {
   const app = express();
   app.post("/buy/:item/:customer", async (request, response) => {
     const { item, customer } = request.params;
+    // A customer may buy the same item again, so each order has a key of its own.
+    const orderId = randomUUID();
     // Runs again where another customer was quicker, so it does nothing else.
     const buy = async (tx) => {
       const left = Number(await tx.get(`stock/${item}`));
       if (left === 0) return false;
       tx.put(`stock/${item}`, String(left - 1));
-      tx.put(`orders/${item}/${customer}`, new Date().toISOString());
+      tx.put(`orders/${item}/${customer}/${orderId}`, new Date().toISOString());
       return true;
     };
     const isSold = await node.clerk.transaction(buy, { timeoutMs: 5000 });
@@ -43,9 +46,10 @@ const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7240 + id })
 const servers = await Promise.all(nodes.map(({ id }) => startServer(id)));
 await servers[0].node.clerk.put("stock/lamp", "10");
 
-let customers = 0;
+// Three customers take turns, so each buys several times.
+let requests = 0;
 const buy = async ({ url }) => {
-  const response = await fetch(`${url}/buy/lamp/${++customers}`, { method: "POST" });
+  const response = await fetch(`${url}/buy/lamp/${++requests % 3}`, { method: "POST" });
   return (await response.json()).isSold;
 };
 const first = await Promise.all(servers.flatMap((server) => [buy(server), buy(server)]));
@@ -56,7 +60,7 @@ await stopped.stop();
 const second = await Promise.all(servers.flatMap((server) => [1, 2, 3, 4].map(() => buy(server))));
 const sold = [...first, ...second].filter(Boolean).length;
 const { entries: orders } = await servers[0].node.clerk.list("orders/lamp/");
-console.log(`${customers} customers wanted one of 10 lamps: ${sold} were sold, and there are ${orders.length} orders`);
+console.log(`${requests} requests wanted one of 10 lamps: ${sold} were sold, and there are ${orders.length} orders`);
 assert.deepEqual([sold, orders.length], [10, 10]);
 
 await Promise.all(servers.map((server) => server.stop()));
