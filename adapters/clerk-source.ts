@@ -24,6 +24,19 @@ export function clerkSource(name: string, given: Clerk | PromiseLike<Clerk>): Cl
   return new PromisedClerk(name, given);
 }
 
+/** Returns a source that runs `guard` before each call. If that throws, the call fails. */
+export function guardedSource(source: ClerkSource, guard: (clerk: Clerk) => void): ClerkSource {
+  const guarded = <T>(clerk: Clerk, work: (clerk: Clerk) => Promise<T>): Promise<T> => {
+    try {
+      guard(clerk);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+    return work(clerk);
+  };
+  return { use: (work, limits) => source.use((clerk) => guarded(clerk, work), limits) };
+}
+
 function isClerk(value: unknown): value is Clerk {
   return typeof (value as Partial<Clerk> | null | undefined)?.scan === "function";
 }

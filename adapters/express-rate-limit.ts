@@ -13,10 +13,6 @@ import { SharedReads } from "./shared-reads.js";
 
 export type { AdapterOptions };
 
-/** For the warning that two stores on one Clerk have the default prefix. */
-const EFFECT_OF_SHARED_PREFIX =
-  "all but the first add their window's length to it, and share counters if that is equal";
-
 /** A caller's requests in the current window, and the end of that window. */
 export interface Hits {
   totalHits: number;
@@ -25,9 +21,8 @@ export interface Hits {
 
 /**
  * Counts each caller's requests across all processes, in a fixed window that begins with the first request. The
- * counters are under "rate-limit/" by default. Give each limiter its own store and prefix. If several stores on one
- * Clerk have no prefix, all but the first append their window's length to the default one, as in "rate-limit/60000/",
- * so that a short window cannot reset the counter of a long one.
+ * counters are under "rate-limit/" by default. Give each limiter its own store and prefix: a second store
+ * without a prefix on one Clerk is refused.
  *
  * @example
  * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore(clerk, { prefix: "rate/api/" }) }));
@@ -35,12 +30,12 @@ export interface Hits {
 export class RateLimitStore {
   /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
   prefix: string;
-  /** The keys under the given or default prefix, without a window's length. */
-  readonly #baseKeys: PrefixedKeys;
-  /** The keys of the counters: `#baseKeys`, or the same with the window's length appended. */
-  #counterKeys: PrefixedKeys;
-  /** Whether an earlier store on the same Clerk has the default prefix too. */
-  #isPrefixTaken = false;
+  readonly #keys: PrefixedKeys;
+  /**
+   * The same keys, for `increment`. Only counting claims a default prefix, so another store may read or reset a
+   * limiter's counters.
+   */
+  readonly #countingKeys: PrefixedKeys;
   /** Whether a limiter uses this store, and so has called `init`. */
   #hasLimiter = false;
   #hasWarnedOfOutage = false;
@@ -56,38 +51,23 @@ export class RateLimitStore {
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
     const source = clerkSource("RateLimitStore", clerk);
-    this.#baseKeys = prefixedKeys("RateLimitStore", source, options, { defaultPrefix: "rate-limit/" });
-    this.#counterKeys = this.#baseKeys;
-    this.prefix = this.#counterKeys.prefix;
-    if (options.prefix !== undefined) return;
-
-    const onTaken = (): void => {
-      this.#isPrefixTaken = true;
-      this.#chooseKeys();
-    };
-    claimDefaultPrefix("RateLimitStore", this.#baseKeys, EFFECT_OF_SHARED_PREFIX, onTaken);
+    this.#keys = prefixedKeys("RateLimitStore", source, options, { defaultPrefix: "rate-limit/" });
+    this.prefix = this.#keys.prefix;
+    this.#countingKeys = options.prefix === undefined ? claimDefaultPrefix("RateLimitStore", this.#keys) : this.#keys;
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = Math.ceil(windowMs);
     this.#hasLimiter = true;
-    this.#chooseKeys();
-  }
-
-  /** Runs after `init`, and after the prefix has turned out to be taken, because either can happen first. */
-  #chooseKeys(): void {
-    // A store that no limiter initializes keeps the default keys, so a program can use one to read or reset a counter.
-    if (this.#isPrefixTaken && this.#hasLimiter) this.#counterKeys = this.#baseKeys.within(String(this.#windowMs));
-    this.prefix = this.#counterKeys.prefix;
   }
 
   async get(caller: string | number): Promise<Hits | undefined> {
-    const entry = await this.#withCounterKeys((keys) => this.#counterReads.entry(keys, String(caller)));
+    const entry = await this.#keys.keepOpen((keys) => this.#counterReads.entry(keys, String(caller)));
     return entry === null ? undefined : hitsOf(Math.max(0, Number(entry.value)), entry.remainingMs ?? this.#windowMs);
   }
 
   async increment(caller: string | number): Promise<Hits> {
-    return await this.#withCounterKeys(async (keys) => {
+    return await this.#countingKeys.keepOpen(async (keys) => {
       const count = await this.#add(keys, caller, 1);
       // The window's end is read even for a count of 1: the window may have begun before this request, if `decrement`
       // has refunded the earlier ones.
@@ -102,7 +82,7 @@ export class RateLimitStore {
    */
   async decrement(caller: string | number): Promise<void> {
     try {
-      await this.#withCounterKeys(async (keys) => {
+      await this.#keys.keepOpen(async (keys) => {
         const count = await this.#add(keys, caller, -1);
         // If the request's window has ended, the decrement has created a new counter at -1. Set that counter back to 0.
         if (count < 0) await this.#add(keys, caller, 1);
@@ -123,28 +103,15 @@ export class RateLimitStore {
   }
 
   async resetKey(caller: string | number): Promise<void> {
-    await this.#onceKeysAreChosen(() => {
+    await this.#keys.use(() => {
       // Send the waiting reads of this counter first, so that the delete does not overtake them.
       this.#counterReads.beforeReplace(String(caller));
-      return this.#counterKeys.delete(String(caller));
+      return this.#keys.delete(String(caller));
     });
   }
 
   async resetAll(): Promise<void> {
-    await this.#onceKeysAreChosen(() => this.#counterKeys.clear());
-  }
-
-  /**
-   * Runs `work` once `#counterKeys` may be read. If the constructor got a promise of a Clerk, that means waiting for
-   * the Clerk, because only then is it known whether the prefix is taken.
-   */
-  #onceKeysAreChosen<T>(work: () => Promise<T>): Promise<T> {
-    return this.#baseKeys.use(work);
-  }
-
-  /** Runs `work` with the counters' keys, and makes the Clerk's `close` wait for it. */
-  #withCounterKeys<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
-    return this.#onceKeysAreChosen(() => this.#counterKeys.keepOpen(work));
+    await this.#keys.clear();
   }
 
   /**

@@ -12,6 +12,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Entry, TxnOp, Value } from "../kvraft/internal.js";
 import { InvalidArgumentError } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
+import { sessionEnded } from "./session-writes.js";
 import type { SharedReads } from "./shared-reads.js";
 import { cookieSettingsOf, needsRenewal, sessionOf, ttlOf, type StoredSession } from "./stored-session.js";
 
@@ -98,8 +99,7 @@ export class FastifySaves {
   async #read(keys: PrefixedKeys, { id, expectedGeneration }: Save): Promise<Entry> {
     const entry = await this.#reads.entry(keys, id);
     if (entry !== null && generationOf(sessionOf(entry), id) === expectedGeneration) return entry;
-    const message = "the session has expired, or was destroyed or regenerated; begin a new session";
-    throw Object.assign(new Error(message), { code: "ENOENT" });
+    throw sessionEnded();
   }
 
   /** Writes `value` if the key still holds the value of `entry`, and returns whether it did. */

@@ -6,16 +6,16 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import { abortingOnReturn, emitWarning, visibleJson } from "../runtime/index.js";
+import { abortingOnReturn, InvalidArgumentError, visibleJson } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
-import { claimDefaultPrefix } from "./default-prefix.js";
+import { PrefixClaim } from "./default-prefix.js";
 import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
 
 /**
  * Keeps the entries of one Keyv in a kvraft store, by default under "keyv/". It leaves the clerk open when Keyv
- * disconnects.
+ * disconnects. Each Keyv needs a store of its own: a second one with another namespace is refused.
  *
  * @example
  * const cache = new Keyv({ store: new KeyvKvraft(clerk, { prefix: "cache/" }) });
@@ -27,48 +27,59 @@ export class KeyvKvraft extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for the dialects that it knows. */
   readonly opts: Record<string, unknown> = { dialect: "etcd" };
   readonly #root: PrefixedKeys;
-  /**
-   * Whether this store has yet to register its use of the default prefix, which warns if another store uses it too. The
-   * first call does that, because the namespace is part of the prefix, and Keyv sets it after the constructor.
-   */
-  #mustClaim: boolean;
+  /** Absent if the program has chosen the prefix. */
+  readonly #claim: PrefixClaim | undefined;
+  /** The keys of the namespace that the latest call has used. */
+  #latest: { readonly namespace: string | undefined; readonly keys: PrefixedKeys } | undefined;
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
     super();
     this.#root = prefixedKeys("KeyvKvraft", clerkSource("KeyvKvraft", clerk), options, { defaultPrefix: "keyv/" });
-    this.#mustClaim = options.prefix === undefined;
-    this.#warnOfSecondNamespace();
+    this.#claim = options.prefix === undefined ? new PrefixClaim("KeyvKvraft") : undefined;
+    this.#guardNamespace();
   }
 
   /**
-   * Replaces the field `namespace` with an accessor that warns if two Keyv instances share this store. The class
-   * declares a field and no accessor, so that a subclass may declare it again.
+   * Replaces the field `namespace` with an accessor that refuses a second Keyv, whose constructor then throws. The
+   * class declares a field and no accessor, so that a subclass may declare it again.
    */
-  #warnOfSecondNamespace(): void {
+  #guardNamespace(): void {
     let namespace: string | undefined;
-    let replaced: string | undefined;
-    let hasWarned = false;
+    let listenersAtLastSet = Infinity;
     const set = (next: string | undefined): void => {
-      if (next !== namespace) replaced = namespace;
-      // Each Keyv listens for its store's errors. A single one may change its namespace freely.
-      if (replaced !== undefined && this.listenerCount("error") > 1 && !hasWarned) {
-        hasWarned = true;
-        emitWarning(
-          `KeyvKvraft: the namespace ${visibleJson(next)} replaces ${visibleJson(replaced)}. If two Keyv instances share ` +
-            "this store, each clears the other's entries; give each its own KeyvKvraft",
+      // Each Keyv listens for its store's errors, and then sets its namespace if it has one. A single Keyv may change
+      // its namespace freely.
+      const listeners = this.listeners("error");
+      const hasSecondKeyv = listeners.length > listenersAtLastSet || listeners.filter(isOfKeyv).length > 1;
+      if (next !== namespace && hasSecondKeyv) {
+        throw new InvalidArgumentError(
+          `KeyvKvraft: another Keyv already uses this store, and would lose its entries to the namespace ${visibleJson(next)}; ` +
+            "give each Keyv its own KeyvKvraft",
         );
       }
+      this.#claim?.takeAtStart(this.#keysIn(next));
       namespace = next;
+      listenersAtLastSet = listeners.length;
     };
     Object.defineProperty(this, "namespace", { get: () => namespace, set });
   }
 
+  #keysIn(namespace: string | undefined): PrefixedKeys {
+    return namespace ? this.#root.within(namespace) : this.#root;
+  }
+
   get #keys(): PrefixedKeys {
-    const keys = this.namespace ? this.#root.within(this.namespace) : this.#root;
-    if (this.#mustClaim) claimDefaultPrefix("KeyvKvraft", keys);
-    this.#mustClaim = false;
-    return keys;
+    const { namespace } = this;
+    if (this.#latest === undefined || this.#latest.namespace !== namespace) {
+      this.#latest = { namespace, keys: this.#claimed(this.#keysIn(namespace)) };
+    }
+    return this.#latest.keys;
+  }
+
+  #claimed(keys: PrefixedKeys): PrefixedKeys {
+    const claim = this.#claim;
+    return claim === undefined ? keys : keys.guardedBy((clerk) => claim.take(clerk, keys.prefix));
   }
 
   async get(key: string): Promise<string | undefined> {
@@ -120,4 +131,12 @@ export class KeyvKvraft extends EventEmitter {
   async *#entries(signal: AbortSignal): AsyncGenerator<[key: string, value: string], void> {
     for await (const [key, { value }] of this.#keys.scan({ signal })) yield [key, textOf(value)];
   }
+}
+
+/**
+ * Recognizes the listener with which Keyv forwards its store's errors. A Keyv 6 without a namespace leaves no other
+ * trace.
+ */
+function isOfKeyv(listener: unknown): boolean {
+  return /this\.emit\(.error./.test(String(listener));
 }

@@ -28,7 +28,7 @@ import {
   visibleJson,
   type CallOptions,
 } from "../runtime/index.js";
-import type { ClerkSource } from "./clerk-source.js";
+import { guardedSource, type ClerkSource } from "./clerk-source.js";
 import { hasCode } from "./error-codes.js";
 
 /** The options that all adapters take. */
@@ -53,7 +53,7 @@ export const wallClock = { now: (): number => Date.now() };
 /** Returns a stored value as a string, for the libraries that expect one. */
 export const textOf = (value: Value): string => (typeof value === "string" ? value : Buffer.from(value).toString());
 
-const CONCURRENT_DELETES = 512;
+const CONCURRENT_NAMES = 512;
 const ESCAPES: Readonly<Record<string, string>> = { "%": "%25", "/": "%2F", ":": "%3A" };
 
 interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal" | "withTtl"> {
@@ -73,19 +73,30 @@ export class PrefixedKeys {
    * If this is set, a call may share another call's read of the same key (shared-reads.ts). Only `keepOpen` sets it.
    */
   readonly facadeForSharedReads: ClerkFacade | undefined;
+  /** Whether the program may have wrapped `entry`, `put` or `delete`. Only `keepOpen` rules that out. */
+  readonly isWrapped: boolean;
   readonly #separator: string;
 
-  constructor(source: ClerkSource, prefix: string, limits: CallOptions, facadeForSharedReads?: ClerkFacade) {
+  /** `openedClerk` is the Clerk that `keepOpen` keeps open. */
+  constructor(source: ClerkSource, prefix: string, limits: CallOptions, openedClerk?: Clerk) {
     this.source = source;
     this.prefix = prefix;
     this.limits = limits;
-    this.facadeForSharedReads = facadeForSharedReads;
+    // A call that shares a read makes no call of `entry` itself.
+    this.facadeForSharedReads = openedClerk && unwrappedFacadeOf(openedClerk, "entry");
+    this.isWrapped =
+      openedClerk === undefined || unwrappedFacadeOf(openedClerk, "entry", "put", "delete") === undefined;
     this.#separator = prefix.slice(-1);
   }
 
   /** Returns the keys of a namespace, which are separate from these. */
   within(namespace: string): PrefixedKeys {
     return new PrefixedKeys(this.source, this.keyOf(namespace) + this.#separator, this.limits);
+  }
+
+  /** Returns the same keys, whose calls fail if `guard` throws. */
+  guardedBy(guard: (clerk: Clerk) => void): PrefixedKeys {
+    return new PrefixedKeys(guardedSource(this.source, guard), this.prefix, this.limits);
   }
 
   /** Runs `work` with the Clerk. If the adapter was given a promise of a Clerk, this waits for it first. */
@@ -110,9 +121,7 @@ export class PrefixedKeys {
   /** Returns a copy that sends its calls to `openClerk`, a view of `clerk` that still accepts calls during `close`. */
   #copyOn(openClerk: Clerk, clerk: Clerk): PrefixedKeys {
     const source: ClerkSource = { clerk: openClerk, use: (step) => step(openClerk) };
-    // A call that shares a read makes no call of `entry` itself.
-    const facadeForSharedReads = unwrappedFacadeOf(clerk, "entry");
-    return new PrefixedKeys(source, this.prefix, this.limits, facadeForSharedReads);
+    return new PrefixedKeys(source, this.prefix, this.limits, clerk);
   }
 
   keyOf(name: string): string {
@@ -193,15 +202,16 @@ export class PrefixedKeys {
    * prefixes.
    */
   clear(start = ""): Promise<void> {
-    return this.keepOpen((keys) => keys.#clear(start));
+    return this.keepOpen((keys) => keys.forEachName(start, (name) => keys.delete(name)));
   }
 
-  async #clear(start: string): Promise<void> {
+  /** Runs `work` for each name that begins with `start`, a limited number at a time. */
+  async forEachName(start: string, work: (name: string) => Promise<unknown>): Promise<void> {
     const names: string[] = [];
-    const flush = (): Promise<unknown> => Promise.all(names.splice(0).map((name) => this.delete(name)));
+    const flush = (): Promise<unknown> => Promise.all(names.splice(0).map((name) => work(name)));
     for await (const [name] of this.scan({ start, keysOnly: true })) {
       names.push(name);
-      if (names.length === CONCURRENT_DELETES) await flush();
+      if (names.length === CONCURRENT_NAMES) await flush();
     }
     await flush();
   }

@@ -29,8 +29,9 @@ function sessionsOf(clerk: Clerk, options = {}) {
 
 /** Each adapter as three calls: store a name, look for it, and clear. */
 const ADAPTERS = {
-  keyv: (clerk, options) => {
+  keyv: (clerk, options, namespace?: string) => {
     const store = new KeyvKvraft(clerk, options);
+    if (namespace !== undefined) store.namespace = namespace;
     return { add: (name) => store.set(name, "v"), has: (name) => store.has(name), clear: () => store.clear() };
   },
   unstorage: (clerk, options) => {
@@ -65,9 +66,10 @@ function story(tell: (clerk: Clerk, sleep: (ms: number) => Promise<void>) => Pro
     );
 }
 
+/** Lists the keys, apart from the markers of destroyed sessions. */
 async function keysOf(clerk: Clerk, prefix = ""): Promise<string[]> {
   const keys = [];
-  for await (const { key } of clerk.scan(prefix)) keys.push(key);
+  for await (const { key } of clerk.scan(prefix)) if (!key.endsWith("/%destroyed")) keys.push(key);
   return keys;
 }
 
@@ -112,6 +114,16 @@ describe("every adapter", () => {
         expect(() => make({ clerk }, {})).toThrow("needs a Clerk or a promise of one");
       }
       expect(() => sessionStore(clerk as never, clerk)).toThrow("write sessionStore(session, clerk)");
+    }),
+  );
+
+  test(
+    "refuses an option that it does not know",
+    story(async (clerk) => {
+      for (const make of Object.values(ADAPTERS)) {
+        expect(() => make(clerk, { color: "red" })).toThrow("no option color");
+      }
+      expect(() => configuredDriver({ dataDir: "data", color: "red" } as never)).toThrow("color");
     }),
   );
 
@@ -168,6 +180,26 @@ describe("unstorage's options", () => {
     }),
   );
 
+  test.each(["1h", "", " ", NaN, true, false, {}])("refuse the TTL %o, and store nothing", (ttl) =>
+    story(async (clerk) => {
+      const refusal = "ttl must be a number of seconds";
+      expect(() => kvraftDriver(clerk, { ttl } as never)).toThrow(refusal);
+      expect(() => configuredDriver({ dataDir: "data", ttl } as never)).toThrow(refusal);
+      await expect(kvraftDriver(clerk).setItem("a", "v", { ttl } as never)).rejects.toThrow(refusal);
+      expect(await keysOf(clerk)).toEqual([]);
+    })(),
+  );
+
+  test(
+    "take a TTL as text, refuse a negative default, and leave other drivers' options alone",
+    story(async (clerk) => {
+      expect(() => kvraftDriver(clerk, { ttl: -1 })).toThrow("ttl must be a number of seconds");
+      const driver = kvraftDriver(clerk, { ttl: "60" } as never);
+      await driver.setItem("a", "v", { maxDepth: 1 } as never);
+      expect(await driver.getMeta("a")).toEqual({ ttl: 60 });
+    }),
+  );
+
   test.each([{}, { nodes: undefined }, { dataDir: "data", nodes: "127.0.0.1:7001" }])(
     "%j name no one store",
     (options) => {
@@ -197,19 +229,6 @@ describe("unstorage's options", () => {
 });
 
 describe("the rate limit", () => {
-  test(
-    "keeps two windows apart if their stores have different promises of one Clerk",
-    story(async (clerk) => {
-      using _ = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-      const hits = [1000, 60_000].map((windowMs) => {
-        const store = new RateLimitStore(Promise.resolve(clerk));
-        store.init({ windowMs });
-        return store.increment("ada");
-      });
-      expect(await Promise.all(hits)).toMatchObject([{ totalHits: 1 }, { totalHits: 1 }]);
-    }),
-  );
-
   test(
     "counts concurrent requests exactly, and begins a new window when the first has ended",
     story(async (clerk, sleep) => {
@@ -378,62 +397,110 @@ describe("the driver of unstorage", () => {
   );
 });
 
-describe("stores without a prefix on one Clerk", () => {
-  function watchWarnings() {
-    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-    onTestFinished(() => warn.mockRestore());
-    return warn;
-  }
+const SECOND_STORE = "give this one a prefix of its own";
+
+describe.each(Object.entries(ADAPTERS))("%s without a prefix", (kind, make) => {
+  /** Keyv gives its store a namespace. */
+  const open = (clerk, options = {}) => make(clerk, options, "keyv");
 
   test(
-    "do not let a short window reset the counter of a long one",
+    "refuses a second store that is made together with the first",
+    story(async (clerk) => {
+      const first = open(clerk);
+      expect(() => open(clerk)).toThrow(SECOND_STORE);
+      await first.add("a");
+      expect(await first.has("a")).toBe(true);
+    }),
+  );
+
+  test(
+    "refuses the second store's calls if both have promises of one Clerk",
+    story(async (clerk) => {
+      const first = open(Promise.resolve(clerk));
+      const second = open(Promise.resolve(clerk));
+      await expect(second.add("b")).rejects.toThrow(SECOND_STORE);
+      await first.add("a");
+      expect(await keysOf(clerk)).toHaveLength(1);
+    }),
+  );
+
+  test(
+    "works in an application that is made again and again",
     story(async (clerk, sleep) => {
-      watchWarnings();
-      const api = new RateLimitStore(clerk);
-      const login = new RateLimitStore(clerk);
-      api.init({ windowMs: 1000 });
-      login.init({ windowMs: 900_000 });
-      expect([api.prefix, login.prefix]).toEqual(["rate-limit/", "rate-limit/900000/"]);
-      for (const totalHits of [1, 2, 3]) {
-        await sleep(3000);
-        expect(await api.increment("a")).toMatchObject({ totalHits: 1 });
-        expect(await login.increment("a")).toMatchObject({ totalHits });
+      for (const name of ["a", "b", "c"]) {
+        open(clerk);
+        await sleep(0);
+        await open(clerk).add(name);
       }
-      await api.resetAll();
-      expect(await keysOf(clerk)).toEqual(["rate-limit/900000/a"]);
+      expect(await open(clerk).has("a")).toBe(true);
     }),
   );
 
   test(
-    "reach the first limiter's counters if they belong to no limiter",
-    story(async (clerk) => {
-      watchWarnings();
-      const login = new RateLimitStore(clerk);
-      login.init({ windowMs: 900_000 });
-      await login.increment("a");
-      await new RateLimitStore(clerk).resetKey("a");
-      expect(await login.get("a")).toBeUndefined();
+    kind === "sessions"
+      ? "serves the requests that outlast a reload"
+      : "refuses a later store once the first is used again",
+    story(async (clerk, sleep) => {
+      const first = open(clerk);
+      await sleep(0);
+      const second = open(clerk);
+      await first.add("a");
+      const outcome = await second.add("b").then(() => "added", String);
+      expect(outcome).toContain(kind === "sessions" ? "added" : SECOND_STORE);
+      await first.add("c");
     }),
   );
 
-  test.each(Object.entries(ADAPTERS))("cause one warning: %s", (_, open) =>
+  test(
+    "shares its keys with stores that name its prefix",
     story(async (clerk) => {
-      const warn = watchWarnings();
-      for (const options of [{}, { prefix: "same/" }, { prefix: "same/" }]) await open(clerk, options).add("a");
-      expect(warn).not.toHaveBeenCalled();
-      for (const name of ["b", "c"]) await open(clerk, {}).add(name);
-      expect(warn.mock.calls).toEqual([
-        [expect.stringContaining("only prefixes are safe across processes"), "KvraftWarning"],
-      ]);
-    })(),
+      const prefix = { keyv: "keyv/", unstorage: "unstorage/", sessions: "sessions/", "rate limits": "rate-limit/" }[
+        kind
+      ];
+      const stores = [open(clerk), open(clerk, { prefix }), open(clerk, { prefix })];
+      await stores[1].add("a");
+      expect(await Promise.all(stores.map(({ has }) => has("a")))).toEqual([true, true, true]);
+    }),
+  );
+});
+
+test(
+  "a later store without a prefix may read and reset a limiter's counters",
+  story(async (clerk) => {
+    const login = new RateLimitStore(clerk);
+    await login.increment("a");
+    const admin = new RateLimitStore(clerk);
+    await login.increment("a");
+    expect(await admin.get("a")).toMatchObject({ totalHits: 2 });
+    await admin.resetKey("a");
+    expect(await login.increment("a")).toMatchObject({ totalHits: 1 });
+  }),
+);
+
+describe("Keyv's namespaces", () => {
+  /** Does what the constructor of a Keyv does with its store. */
+  const adopt = (store: KeyvKvraft, namespace: string) =>
+    Object.assign(
+      store.on("error", () => {}),
+      { namespace },
+    );
+
+  test(
+    "keep stores without a prefix apart, also if each is renamed",
+    story(async (clerk) => {
+      const stores = ["a", "b"].map((namespace) => Object.assign(adopt(new KeyvKvraft(clerk), "keyv"), { namespace }));
+      for (const store of stores) await store.set("k", "v");
+      expect(await keysOf(clerk)).toEqual(["keyv/a/k", "keyv/b/k"]);
+    }),
   );
 
   test(
-    "cause no warning if Keyv's namespaces differ",
+    "may not differ on one store, which keeps the first",
     story(async (clerk) => {
-      const warn = watchWarnings();
-      for (const namespace of ["a", "b"]) await Object.assign(new KeyvKvraft(clerk), { namespace }).set("k", "v");
-      expect(warn).not.toHaveBeenCalled();
+      const store = new KeyvKvraft(clerk, { prefix: "cache/" }).on("error", () => {});
+      await adopt(adopt(store, "tokens"), "tokens").set("a", "kept");
+      expect(() => adopt(store, "pages")).toThrow("give each Keyv its own KeyvKvraft");
+      expect(await store.get("a")).toBe("kept");
     }),
   );
 });

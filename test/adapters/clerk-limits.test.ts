@@ -131,7 +131,7 @@ test.each(Object.entries(WRAPPERS))("%s may change keys and values, and gets who
     entry: async (key, options) => {
       const found = await entry.call(kv, `tenant/${key}`, options);
       seen.push(found);
-      return { ...found, key, value: atob(found.value) };
+      return found && { ...found, key, value: atob(found.value) };
     },
     async *scan(prefix, options) {
       for await (const found of scan.call(kv, `tenant/${prefix}`, options)) {

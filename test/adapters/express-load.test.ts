@@ -10,7 +10,6 @@ import { sessionStore } from "../../adapters/express-session.js";
 import { wallClock } from "../../adapters/prefixed-keys.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
-import { expectWarnings } from "../harness/warnings.js";
 
 const SESSION = { cookie: {}, user: "ada" };
 
@@ -75,21 +74,19 @@ test("calls that are not awaited keep their order", () =>
   withSlowSyncs(async ({ clerk }) => {
     const { get, set, touch, destroy } = sessionsOf(clerk);
     const later = { cookie: { path: "/later" } };
-    const calls = [get("id"), set("id", SESSION), get("id"), destroy("id"), get("id"), set("id", SESSION)];
+    const calls = [get("id"), set("id", SESSION), get("id"), destroy("id"), get("id"), set("new", SESSION)];
     expect(await Promise.all(calls)).toEqual([null, undefined, SESSION, undefined, null, undefined]);
-    await Promise.all([touch("id", SESSION), touch("id", SESSION), Promise.resolve().then(() => set("id", later))]);
-    expect(await get("id")).toEqual(later);
+    await Promise.all([touch("new", SESSION), touch("new", SESSION), Promise.resolve().then(() => set("new", later))]);
+    expect(await get("new")).toEqual(later);
   }));
 
 test.each([
   [{}, 20],
-  [{ touchAfter: 60, minRenewal: 60 }, 20],
   [{ minRenewalMs: 60_000 }, 0],
   [{ minRenewalMs: 1500 }, 1],
   [{ minRenewalMs: 60_000, ttlMs: 3000 }, 1],
 ])("with %o, 20 page views in two seconds make %i writes", (options, writes) =>
   withSlowSyncs(async ({ clerk, latencies }) => {
-    expectWarnings(...("touchAfter" in options ? ["option touchAfter", "option minRenewal"] : []));
     const { set, touch } = sessionsOf(clerk, options);
     await set("id", SESSION);
     const renew = vi.spyOn(clerk, "touch");

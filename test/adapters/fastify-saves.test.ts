@@ -153,7 +153,7 @@ test("if reads show no TTL, as on an old cluster, a renewal stores the cookie's 
   withSlowSyncs(async ({ clerk }) => {
     const now = vi.spyOn(wallClock, "now").mockReturnValue(0);
     onTestFinished(() => now.mockRestore());
-    const entry = async (key: string) => ({ ...(await clerk.entry(key)), remainingMs: undefined });
+    const entry = (key: string) => clerk.entry(key).then((found) => found && { ...found, remainingMs: undefined });
     const { get, set, compareAndSet } = sessionsOf({ ...clerk, entry });
     await set("id", session("id", { cookie: { expires: new Date(5000) } }));
     await compareAndSet("id", "id", session("id", { cookie: { expires: new Date(60_000) } }));
@@ -163,7 +163,7 @@ test("if reads show no TTL, as on an old cluster, a renewal stores the cookie's 
 // The plugin would regenerate such a session, and answer with an error if the key is deleted meanwhile.
 test("a session whose time is up is missing, even before its key is deleted", () =>
   withSlowSyncs(async ({ clerk }) => {
-    const entry = async (key: string) => ({ ...(await clerk.entry(key)), remainingMs: 0 });
+    const entry = (key: string) => clerk.entry(key).then((found) => found && { ...found, remainingMs: 0 });
     const { get, set } = sessionsOf({ ...clerk, entry });
     await set("id", session("id"));
     expect(await get("id")).toBeNull();

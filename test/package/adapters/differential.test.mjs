@@ -65,23 +65,36 @@ test("express-session", () => {
   const fresh = ({ value, ttl }) => ({ value, cookie: new session.Cookie({ maxAge: ttl || null }) });
   const shown = (found, tickOf) =>
     found ? { ...found, cookie: { ...found.cookie, expires: tickOf(found.cookie.expires) } } : null;
-  return compare((clerk) => [new session.MemoryStore(), sessionStore(session, clerk)], {
-    get: async (store, { key, tickOf }) => shown(await call(store, "get", key), tickOf),
-    set: (store, args) => call(store, "set", args.key, fresh(args)),
-    touch: (store, args) => call(store, "touch", args.key, fresh(args)),
+  // The id of a session that has ended is not used again, so each store counts the sessions of each key.
+  const endedCounts = new Map();
+  const idOf = (store, key) => `${key} ${endedCounts.get(store)[key]}`;
+  const end = (store, ...keys) => keys.forEach((key) => endedCounts.get(store)[key]++);
+  const write = (name) => async (store, args) => {
+    await call(store, name, idOf(store, args.key), fresh(args));
+    if (args.ttl < 0) end(store, args.key);
+  };
+  const open = (clerk) => {
+    const stores = [new session.MemoryStore(), sessionStore(session, clerk)];
+    for (const store of stores) endedCounts.set(store, Object.fromEntries(KEYS.map((key) => [key, 0])));
+    return stores;
+  };
+  return compare(open, {
+    get: async (store, { key, tickOf }) => shown(await call(store, "get", idOf(store, key)), tickOf),
+    set: write("set"),
+    touch: write("touch"),
     visit: async (store, { key }) => {
-      const loaded = await call(store, "load", key);
-      if (loaded) await call(store, "touch", key, loaded.touch());
+      const loaded = await call(store, "load", idOf(store, key));
+      if (loaded) await call(store, "touch", idOf(store, key), loaded.touch());
     },
     save: async (store, { key, value }) => {
-      const loaded = await call(store, "load", key);
+      const loaded = await call(store, "load", idOf(store, key));
       if (loaded) await call(Object.assign(loaded, { value }), "save");
     },
-    destroy: (store, { key }) => call(store, "destroy", key),
+    destroy: (store, { key }) => call(store, "destroy", idOf(store, key)).then(() => end(store, key)),
     length: (store) => call(store, "length"),
     all: async (store, { tickOf }) =>
       new Map(Object.entries(await call(store, "all")).map(([id, found]) => [id, shown(found, tickOf)])),
-    clear: (store) => call(store, "clear"),
+    clear: (store) => call(store, "clear").then(() => end(store, ...KEYS)),
   });
 });
 

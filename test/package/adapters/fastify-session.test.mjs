@@ -59,9 +59,9 @@ test.each(["11.1", "11.2"])("%s: each request extends a session, and an unused o
   expect(await me(one, cookie)).toEqual({});
 });
 
-test("11.2: a slow request undoes neither a logout nor a regeneration", async () => {
+test.each(["11.1", "11.2"])("%s: a slow request undoes neither a logout nor a regeneration", async (version) => {
   const dataDir = temporaryDataDir();
-  const [one, two] = await twice(() => start("11.2", dataDir));
+  const [one, two] = await twice(() => start(version, dataDir));
   for (const path of ["/logout", "/login"]) {
     const cookie = cookieOf(await one.call("/login"));
     expect(await me(two, cookie)).toEqual({ user: "ada" });

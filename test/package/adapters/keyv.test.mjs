@@ -13,7 +13,13 @@ afterAll(() => kv.close());
 describe.each(["cache/", "cache:"])("Keyv 5, under %s", (prefix) => {
   const store = () => new KeyvKvraft(kv, { prefix });
   describe("calls, values and namespaces", () => keyvTestSuite(vitest, Keyv, store));
-  describe("iterator", () => keyvIteratorTests(vitest, Keyv, store));
+  // One of these tests gives two Keyv instances the same store, which the adapter refuses.
+  class KeyvWithOwnStore extends Keyv {
+    constructor(options) {
+      super({ ...options, store: store() });
+    }
+  }
+  describe("iterator", () => keyvIteratorTests(vitest, KeyvWithOwnStore, store));
 });
 
 describe("Keyv 6", () => {
@@ -46,18 +52,34 @@ describe("Keyv 6", () => {
   });
 });
 
-test.each([
+describe.each([
   [5, Keyv],
   [6, Keyv6],
-])("a store warns once if a second Keyv %i gives it another namespace", (_, Library) => {
-  const warn = vitest.vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  vitest.onTestFinished(() => warn.mockRestore());
-  const alone = new Library({ store: new KeyvKvraft(kv, { prefix: "alone/" }), namespace: "first" });
-  alone.namespace = "second";
-  const store = new KeyvKvraft(kv, { prefix: "shared/" });
-  const open = (namespace) => new Library({ store, namespace });
-  ["pages", "pages"].forEach(open);
-  expect(warn).not.toHaveBeenCalled();
-  ["tokens", "users"].forEach(open);
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('"tokens" replaces "pages"'), "KvraftWarning"]]);
+])("a second Keyv %i", (version, Library) => {
+  test.each(["pages", undefined])("is refused on the store of one with the namespace %s", async (namespace) => {
+    const store = new KeyvKvraft(kv, { prefix: `shared-${version}/` });
+    const first = new Library({ store, ...(namespace && { namespace }) });
+    expect(() => new Library({ store, namespace: "tokens" })).toThrow("give each Keyv its own KeyvKvraft");
+    await first.set("a", "kept");
+    expect(await first.get("a")).toBe("kept");
+  });
+
+  test("may repeat the first one's namespace, as after a hot reload", async () => {
+    const store = new KeyvKvraft(kv, { prefix: `reloaded-${version}/` });
+    await new Library({ store, namespace: "pages" }).set("a", "kept");
+    expect(await new Library({ store, namespace: "pages" }).get("a")).toBe("kept");
+  });
+
+  test("is not assumed if the program listens for errors, and changes the namespace", () => {
+    const store = new KeyvKvraft(kv, { prefix: "alone/" }).on("error", () => {});
+    new Library({ store, namespace: "first" }).namespace = "second";
+    expect(store.namespace).toBe("second");
+  });
+
+  test("on another store without a prefix needs another namespace", async () => {
+    await using own = await openStore();
+    const open = (namespace) => new Library({ store: new KeyvKvraft(own), namespace });
+    ["pages", "tokens"].forEach(open);
+    expect(() => open("pages")).toThrow("give this one a prefix of its own");
+  });
 });

@@ -58,6 +58,25 @@ test("Fastify's limiter counts in a computed window, and keeps a manual limit ap
   expect([await passing(apps, "/quota"), await passing(apps, "/"), await passing(apps, "/manual")]).toEqual([3, 5, 4]);
 });
 
+test("Fastify's limiter reads a count, and refunds a request", async () => {
+  const { apps } = await start("fastify-limit", "Rate limits in Fastify");
+  const remainingAfter = async (path) => (await (await apps[1].call(path)).json()).remaining;
+  expect(await remainingAfter("/peek")).toBe(4);
+  await inParallel(apps, 2, ({ call }) => call("/manual"));
+  const remaining = [];
+  for (const path of ["/peek", "/refund", "/peek", "/refund", "/refund"]) remaining.push(await remainingAfter(path));
+  expect(remaining).toEqual([2, 3, 3, 4, 4]);
+  expect(await passing(apps, "/manual")).toBe(4);
+});
+
+// Better Auth rounds the time left down, and so passes 0 if it updates a session in its last second.
+test("Better Auth's storage makes only a key without a lifetime permanent", async () => {
+  const { kv, apps } = await start("better-auth", "Sessions in Better Auth");
+  await apps[0].call("/lifetimes");
+  await expect.poll(() => kv.entry("auth/ending"), { timeout: 60_000 }).toBeNull();
+  expect(await ttlsUnder(kv, "auth/lasting")).toEqual([undefined]);
+});
+
 test("Better Auth gives one login for one link, and shares its sessions and rate limits", async () => {
   const { kv, apps } = await start("better-auth", "Sessions in Better Auth");
   const caller = { "x-forwarded-for": "127.0.0.1" };

@@ -25,6 +25,10 @@ serve(async (request) => {
     case "/link":
       await auth.api.signInMagicLink({ body: { email: ada.email }, headers });
       return new Response(`/api/auth/magic-link/verify?token=${tokens.pop()}`);
+    case "/lifetimes":
+      await secondaryStorage.set("lasting", "text");
+      await secondaryStorage.set("ending", "text", 0);
+      return new Response();
     case "/logout":
       return await auth.api.signOut({ headers, asResponse: true });
     default:

@@ -21,5 +21,8 @@ app.get("/manual", { config: { rateLimit: false } }, async (request, reply) => {
   return reply.code(isExceeded ? 429 : 200).send();
 });
 
+app.get("/peek", { config: { rateLimit: false } }, (request) => checkLimit(request, { increment: false }));
+app.get("/refund", { config: { rateLimit: false } }, (request) => checkLimit(request, { refund: true }));
+
 await app.listen({ port: 0, host: "127.0.0.1" });
 process.send(app.server.address().port);

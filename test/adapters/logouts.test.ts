@@ -1,0 +1,149 @@
+// A destroyed session stays destroyed. The real libraries run in test/package/adapters/.
+
+import { EventEmitter } from "node:events";
+import { promisify } from "node:util";
+
+import { describe, expect, test, vi } from "vitest";
+
+import { sessionStore } from "../../adapters/express-session.js";
+import { makeClerk, type Clerk } from "../../kvraft/index.js";
+import { KvraftError } from "../../runtime/index.js";
+import { openStore } from "../../server/index.js";
+import { shardedStory } from "../harness/sim/sharded-nodes.js";
+import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
+
+const DAY_MS = 86_400_000;
+const SESSION = { cookie: {}, user: "ada" };
+/** The libraries pass their `request.session`, which has methods. */
+const OF_REQUEST = { ...SESSION, cart: 1, save() {} };
+
+function sessionsOf(clerk: Clerk, prefix = "s/") {
+  const store = sessionStore({ Store: EventEmitter }, clerk, { prefix });
+  const names = ["get", "set", "touch", "compareAndSet", "destroy", "all", "length", "clear"];
+  return Object.fromEntries(names.map((name) => [name, promisify(store[name])]));
+}
+
+const keysOf = async (clerk: Clerk) => (await clerk.list("s/")).entries.map(({ key }) => key);
+
+const ENDINGS = {
+  destroy: (store) => store.destroy("id"),
+  clear: (store) => store.clear(),
+};
+
+const SAVES = {
+  set: (store) => store.set("id", OF_REQUEST),
+  touch: (store) => store.touch("id", { ...OF_REQUEST, cookie: { path: "/other" } }),
+  compareAndSet: (store) =>
+    store.compareAndSet("id", "id", OF_REQUEST).catch(({ code }) => expect(code).toBe("ENOENT")),
+};
+
+describe.each([
+  ["a Clerk", (clerk: Clerk) => clerk],
+  ["a wrapped Clerk", (clerk: Clerk) => ({ ...clerk })],
+])("on %s", (_, wrap) => {
+  test.for(Object.keys(SAVES))("no %s of another process undoes a destroy or a clear, however they overlap", (save) =>
+    withSlowSyncs(async ({ clerk, ends, runtime }) => {
+      const otherClerk = makeClerk(ends(), { runtime });
+      const after = (ms: number, call: () => Promise<void>) => runtime.clock.sleep(ms).then(call);
+      for (const [name, end] of Object.entries(ENDINGS)) {
+        for (const saveAtMs of [0, 10, 19, 20, 21, 30, 40, 200]) {
+          const [one, two] = [clerk, otherClerk].map((each) => sessionsOf(wrap(each), `${name}/${saveAtMs}/`));
+          await one.set("id", SESSION);
+          await Promise.all([after(20, () => end(one)), after(saveAtMs, () => SAVES[save](two))]);
+          const seen = await Promise.all([one.get("id"), two.get("id"), two.all(), two.length()]);
+          expect(seen, `${name}, and a save at ${saveAtMs} ms`).toEqual([null, null, {}, 0]);
+        }
+      }
+    }),
+  );
+
+  test("a destroyed session is missing even while a slow request saves it", () =>
+    withSlowSyncs(async ({ clerk, latencies }) => {
+      const { get, set, destroy } = sessionsOf(wrap(clerk));
+      await set("id", SESSION);
+      await destroy("id");
+      const reads = latencies(15, 2, async () => expect(await get("id")).toBeNull());
+      await Promise.all([set("id", OF_REQUEST), reads]);
+    }));
+
+  test("a program that reuses a destroyed id gets an error, also after a clear", async () => {
+    await using kv = await openStore();
+    const { get, set, destroy, clear } = sessionsOf(wrap(kv));
+    await set("id", SESSION);
+    await destroy("id");
+    await clear();
+    await expect(set("id", SESSION)).rejects.toMatchObject({
+      code: "ENOENT",
+      message: expect.stringContaining("new id"),
+    });
+    expect(await get("id")).toBeNull();
+  });
+
+  test.for(["set", "touch"])("a %s whose cookie has expired destroys the session", async (method) => {
+    await using kv = await openStore();
+    const store = sessionsOf(wrap(kv));
+    await store.set("id", SESSION);
+    await store[method]("id", { cookie: { expires: new Date(1) } });
+    await store.set("id", OF_REQUEST);
+    expect(await store.get("id")).toBeNull();
+  });
+
+  test("only a stored session leaves a marker, which lasts a day whatever is touched", async () => {
+    await using kv = await openStore();
+    const { set, touch, destroy } = sessionsOf(wrap(kv));
+    await set("id", SESSION);
+    await Promise.all([destroy("id"), destroy("anonymous")]);
+    await touch("id", { cookie: { expires: new Date(Date.now() + 30 * DAY_MS) } });
+    const { entries } = await kv.list("s/", { withTtl: true });
+    expect(entries).toMatchObject([{ key: "s/id/%destroyed", ttlMs: DAY_MS }]);
+  });
+
+  test("a save deletes a destroyed session that a process without markers has saved again", async () => {
+    await using kv = await openStore();
+    const { set, destroy } = sessionsOf(wrap(kv));
+    await set("id", SESSION);
+    await destroy("id");
+    await kv.putJSON("s/id", SESSION);
+    await set("id", OF_REQUEST);
+    expect(await keysOf(kv)).toEqual(["s/id/%destroyed"]);
+  });
+
+  test("a logout in a full store leaves its marker", async () => {
+    await using kv = await openStore({ maxKeys: 2 });
+    const { set, destroy } = sessionsOf(wrap(kv));
+    await Promise.all([set("a", SESSION), set("b", SESSION)]);
+    await expect(set("c", SESSION)).rejects.toMatchObject({ code: "STORE_FULL" });
+    await destroy("a");
+    expect(await keysOf(kv)).toEqual(["s/a/%destroyed", "s/b"]);
+  });
+});
+
+test.for(["STORE_FULL", "DISK_FULL"])("a logout works if its marker is refused with %s", async (code) => {
+  await using kv = await openStore();
+  const { set, destroy } = sessionsOf(kv);
+  await set("id", SESSION);
+  vi.spyOn(kv, "compare").mockRejectedValue(new KvraftError(code, "no room"));
+  await destroy("id");
+  expect(await keysOf(kv)).toEqual([]);
+});
+
+test("a logout reports any other failure", async () => {
+  await using kv = await openStore();
+  vi.spyOn(kv, "compare").mockRejectedValue(new KvraftError("TIMEOUT", "too slow"));
+  await expect(sessionsOf(kv).destroy("id")).rejects.toMatchObject({ code: "TIMEOUT" });
+});
+
+test(
+  "sessions that spread over the shards stay destroyed",
+  { tags: "slow" },
+  shardedStory(async (nodes) => {
+    const { clerk } = await nodes.startStore();
+    const { set, clear, length } = sessionsOf(clerk, "s:");
+    const ids = Array.from({ length: 20 }, (_, i) => `id/${i}`);
+    await Promise.all(ids.map((id) => set(id, SESSION)));
+    expect(await length()).toBe(ids.length);
+    await clear();
+    await Promise.all(ids.map((id) => set(id, OF_REQUEST)));
+    expect(await length()).toBe(0);
+  }),
+);
