@@ -1,7 +1,7 @@
 // `simulateStore`, the entry point of `kvraft/testing`. It runs a test once for each seed (run.ts). If a seed fails, it
 // confirms that the failure repeats, shrinks its faults (shrink.ts), and reports it (failure.ts).
 
-import { emitWarning, mustBe } from "../runtime/index.js";
+import { emitWarning, InvalidArgumentError, mustBe } from "../runtime/index.js";
 import type { SimulatedCluster } from "./contract.js";
 import { divergenceError, failureError, type SeedFailedError } from "./failure.js";
 import { settingsOf, type Settings, type SimulateStoreOptions } from "./options.js";
@@ -19,7 +19,8 @@ const MAX_PAGE_EVENTS = 100_000;
  *
  * @throws SeedFailedError at the first seed that fails. Its message has the fewest faults that cause the failure, the
  * environment variables that replay it, and the path of a page that shows it.
- * @throws InvalidArgumentError if an option is unknown or invalid.
+ * @throws InvalidArgumentError if an option is unknown or invalid, or if `body` tests nothing: none of its calls
+ * succeeds, or it escapes the faults that it asks for.
  * @example
  * await simulateStore({ seeds: 100 }, async (cluster) => {
  *   for (let i = 0; i < 3; i++) cluster.spawn((clerk) => worker(clerk));
@@ -37,7 +38,6 @@ export async function simulateStore(
   let successfulCalls = 0;
   let undecidedSeeds = 0;
   let faultlessSeeds = 0;
-  let hasBorrowedClerk = false;
   const warned = new Set<string>();
   for (let i = 0; i < settings.seeds; i++) {
     const plan = { seed: settings.firstSeed + i, onlyFaults: settings.onlyFaults, isCompared: i === 0 };
@@ -47,6 +47,10 @@ export async function simulateStore(
       warned.add(warning);
     }
     if (run.failure !== undefined) throw await investigate(settings, body, run);
+    if (run.hasBorrowedClerk) {
+      const problem = "a program has called a Clerk of cluster.clerk(), so it escapes its crashes and pauses";
+      throw new InvalidArgumentError(`seed ${plan.seed}: ${problem}; use the Clerk that spawn passes to it`, "body");
+    }
     if (plan.isCompared) {
       const again = await runOnce(settings, body, plan);
       if (differ(run, again)) throw divergenceError(run, again);
@@ -59,23 +63,23 @@ export async function simulateStore(
     successfulCalls += run.counts.successfulCalls;
     if (run.check?.verdict === "unknown") undecidedSeeds++;
     if (run.hasSkippedChaos) faultlessSeeds++;
-    if (run.hasBorrowedClerk) hasBorrowedClerk = true;
   }
   // Chaos may run in the background on purpose, and then a few seeds end early by chance.
-  if (faultlessSeeds > settings.seeds / 2) {
-    emitWarning(`simulateStore passed, but ${faultlessSeeds} of its seeds ended before the first fault; await chaos`);
-  }
-  if (hasBorrowedClerk) {
-    const remedy = "use the Clerk that spawn passes to it";
-    emitWarning(`a program has called a Clerk of cluster.clerk(), so it escapes its crashes and pauses; ${remedy}`);
+  // A replay may leave out every fault on purpose.
+  if (faultlessSeeds > settings.seeds / 2 && settings.onlyFaults === undefined) {
+    throw testedNothing(`${faultlessSeeds} of its ${settings.seeds} seeds ended before the first fault; await chaos`);
   }
   if (calls > 0 && successfulCalls === 0) {
-    emitWarning(`simulateStore passed, but none of its ${calls} calls succeeded; assert that the work gets done`);
+    throw testedNothing(`none of its ${calls} calls succeeded; assert that the work gets done once the faults end`);
   }
   if (undecidedSeeds > 0) {
     const remedy = "fewer concurrent writes to one key make that easier";
     emitWarning(`simulateStore could not decide whether ${undecidedSeeds} of its seeds are linearizable; ${remedy}`);
   }
+}
+
+function testedNothing(why: string): InvalidArgumentError {
+  return new InvalidArgumentError(`the body of simulateStore proves nothing, because ${why}`, "body");
 }
 
 /** Confirms that a failure repeats, shrinks it, and records it. */

@@ -1,4 +1,4 @@
-import { emitWarning, Internal, sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { Internal, InvalidArgumentError, sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 interface Timer {
   /** The time at which the timer is due, on this machine's clock. */
@@ -80,12 +80,14 @@ export class MachineClock {
   }
 
   /**
-   * Sets the clock's rate and makes it jump by `jumpMs`, backward if that is negative. Invalid values cause a warning,
-   * but are applied all the same.
+   * Sets the clock's rate and makes it jump by `jumpMs`, backward if that is negative.
+   * @throws InvalidArgumentError
    */
   change(rate: number, jumpMs = 0): void {
     if (!(rate >= 0) || !Number.isFinite(jumpMs)) {
-      emitWarning(`clock.change needs a rate of 0 or more and a jump in ms, not ${rate} and ${jumpMs}`);
+      throw new InvalidArgumentError(
+        `clock.change needs a rate of 0 or more and a jump in ms, not ${rate} and ${jumpMs}`,
+      );
     }
     this.#continueFrom(this.#rawNow() + jumpMs, rate);
   }

@@ -1,12 +1,12 @@
 // The latency model of a simulated machine's disk. A test makes the disk slow or hung through `machine.timing`.
 
-import { emitWarning, type Clock, type Random } from "../../runtime/index.js";
+import { InvalidArgumentError, type Clock, type Random } from "../../runtime/index.js";
 import { within } from "../net/index.js";
 import type { DiskOperation } from "./sim-disk.js";
 
 /**
- * The latencies of a disk's operations. Each is in ms, is sampled uniformly from its range, and is capped at 500 ms. A
- * range beyond that causes one warning per process. For a longer wait, set `extraSyncMs` or `hungUntil` of a machine's
+ * The latencies of a disk's operations. Each is in ms, is sampled uniformly from its range, and may be up to 500 ms.
+ * For a longer wait, set `extraSyncMs` or `hungUntil` of a machine's
  * `timing`.
  */
 export interface DiskTimes {
@@ -20,19 +20,17 @@ export interface DiskTimes {
 /** The latencies of a disk whose operations complete immediately. */
 export const instantDisk: DiskTimes = { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0] };
 
-/** Maximum latency that `DiskTimes` and `factor` give an operation. Existing simulations depend on this cap. */
+/** Maximum latency that `DiskTimes` and `factor` give an operation. */
 const MOST_MS = 500;
 
-let hasWarnedOfCap = false;
-
-function warnOfCap(times: DiskTimes): void {
+function checkTimes(times: DiskTimes): void {
   const used = ["writeMs", "syncMs", ...(times?.slowRate > 0 ? (["slowMs"] as const) : [])] as const;
   const capped = used.find((name) => Array.isArray(times?.[name]) && Math.max(...times[name]) > MOST_MS);
-  if (capped === undefined || hasWarnedOfCap) return;
-  hasWarnedOfCap = true;
-  emitWarning(
+  if (capped === undefined) return;
+  throw new InvalidArgumentError(
     `disk.${capped} reaches ${Math.max(...times[capped])} ms, but the simulator caps it at ${MOST_MS} ms; ` +
       "for a longer wait, set timing.extraSyncMs or timing.hungUntil of a machine",
+    `disk.${capped}`,
   );
 }
 
@@ -51,7 +49,7 @@ export class DiskTiming {
   readonly #random: Random;
 
   constructor(times: DiskTimes, clock: Clock, random: Random) {
-    warnOfCap(times);
+    checkTimes(times);
     this.#times = times;
     this.#clock = clock;
     this.#random = random;

@@ -1,7 +1,6 @@
 import { Refusals } from "../../labrpc/internal.js";
 import {
   checkOptions,
-  emitWarning,
   forkRandom,
   getOrMake,
   Internal,
@@ -43,7 +42,7 @@ export class LinkNetwork implements Fabric {
   constructor(runtime: Runtime, options: { conditions?: Partial<LinkConditions>; observer?: NetObserver } = {}) {
     checkOptions("LinkNetwork", options, ["conditions", "observer"]);
     checkOptions("the conditions of a network", options.conditions ?? undefined, CONDITIONS);
-    warnOfInvalid(options.conditions ?? {});
+    checkConditions(options.conditions ?? {}, "conditions");
     this.conditions = { ...quietConditions, ...options.conditions };
     this.clock = runtime.clock;
     this.random = forkRandom(runtime.random, "network");
@@ -108,17 +107,5 @@ export class LinkNetwork implements Fabric {
 
   #describeWaiting(): string[] {
     return [...this.#hosts.values()].flatMap((host) => [...host.handling].map((call) => call.describe()));
-  }
-}
-
-/**
- * Invalid conditions cause only a warning, because releases have accepted them. `checkOptions` reports unknown names.
- */
-function warnOfInvalid(conditions: Partial<LinkConditions>): void {
-  const known = Object.entries(conditions).filter(([name]) => CONDITIONS.includes(name));
-  try {
-    checkConditions(Object.fromEntries(known), "conditions");
-  } catch (error) {
-    emitWarning(`the simulated network will not behave as meant: ${(error as Error).message}`);
   }
 }

@@ -1,29 +1,23 @@
 // @module-tag quick
 
-import { afterEach, expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 
 import { makeRaft, Persister } from "../../raft/index.js";
 import { EventKind, ROLES, RunRecorder, simulate, startCluster, type Cluster } from "../../sim/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 
-afterEach(() => void vi.restoreAllMocks());
+const run = (conditions: object, inject: (cluster: Cluster) => void = () => {}) =>
+  simulate({ seed: SEED }, async (runtime) => inject(startCluster(runtime, { servers: 5, conditions, run() {} })));
 
-async function warningsOf(conditions: object, inject: (cluster: Cluster) => void = () => {}): Promise<string> {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  warn.mockClear();
-  await simulate({ seed: SEED }, async (runtime) =>
-    inject(startCluster(runtime, { servers: 5, conditions, run() {} })),
-  );
-  return String(warn.mock.calls);
-}
-
-test("a meaningless fault causes a warning, and a valid one does not", async () => {
+test("a meaningless fault is refused, and a valid one is not", async () => {
   const isolate = (server: unknown) => (cluster: Cluster) => cluster.cut(cluster.linksOf(server as number));
-  expect(await warningsOf({ loss: 0.1 }, isolate(4))).toBe("");
-  expect(await warningsOf({}, isolate(5))).toContain("from 0 to 4, not 5");
-  expect(await warningsOf({}, isolate(Promise.resolve(1)))).toContain("await it");
-  expect(await warningsOf({}, (cluster) => cluster.cut([[2, 3, 4]] as never))).toContain("not [2, 3, 4]");
-  expect(await warningsOf({ loss: "10%" })).toContain("conditions.loss must be");
+  await run({ loss: 0.1 }, isolate(4));
+  await expect(run({}, isolate(5))).rejects.toThrow("from 0 to 4, not 5");
+  await expect(run({}, isolate(Promise.resolve(1)))).rejects.toThrow("await it");
+  await expect(run({}, (cluster) => cluster.link(0, 5))).rejects.toThrow("link takes a server's number");
+  await expect(run({}, (cluster) => cluster.cut([[2, 3, 4]]))).rejects.toThrow("not [2, 3, 4]");
+  await expect(run({}, (cluster) => cluster.machine(0).clock.change(-1))).rejects.toThrow("a rate of 0 or more");
+  await expect(run({ loss: "10%" })).rejects.toThrow("conditions.loss must be");
 });
 
 test("a record has the cuts, and the roles of kvraft's servers", () =>

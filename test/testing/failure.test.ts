@@ -125,11 +125,10 @@ test("a store that loses a write fails the check for linearizability", async () 
   expect(error.cause).toMatchObject({ code: "NOT_LINEARIZABLE" });
 });
 
-test("warns if no call has succeeded", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  await simulateStore({}, async (cluster) => {
+test("fails if no call has succeeded", async () => {
+  const running = simulateStore({}, async (cluster) => {
     cluster.partition([cluster.spawn((clerk) => clerk.get("a"))]);
     await sleep(1000);
   });
-  expect(String(warn.mock.calls)).toContain("none of its 1 calls succeeded");
+  await expect(running).rejects.toThrow("none of its 1 calls succeeded");
 });

@@ -1,32 +1,24 @@
 // Mistakes in a test itself must not pass in silence.
 
-import { afterEach, expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 
 import type { SimulatedCluster } from "../../testing/index.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf } from "./helpers.js";
 
-afterEach(() => void vi.restoreAllMocks());
+const run = (body: (cluster: SimulatedCluster) => unknown) => simulateStore({ servers: 1 }, body);
 
-async function warningsOf(body: (cluster: SimulatedCluster) => unknown): Promise<string> {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  warn.mockClear();
-  await simulateStore({ servers: 1 }, body);
-  return String(warn.mock.calls);
-}
-
-test("warns if chaos is not awaited", async () => {
-  expect(await warningsOf(({ chaos }) => void chaos(1000))).toContain("await chaos");
-  expect(await warningsOf(({ chaos }) => chaos(1000))).toBe("");
+test("fails if chaos is not awaited", async () => {
+  await expect(run(({ chaos }) => void chaos(1000))).rejects.toThrow("await chaos");
+  await run(({ chaos }) => chaos(1000));
 });
 
-test("warns if a program calls a Clerk of the test", async () => {
-  expect(await warningsOf(({ spawn, clerk }) => spawn(() => clerk().get("a")).result)).toContain("escapes");
-  const proper = await warningsOf(async ({ spawn, clerk }) => {
+test("fails if a program calls a Clerk of the test", async () => {
+  await expect(run(({ spawn, clerk }) => spawn(() => clerk().get("a")).result)).rejects.toThrow("escapes");
+  await run(async ({ spawn, clerk }) => {
     await spawn((own) => own.get("a")).result;
     await clerk().get("a");
   });
-  expect(proper).toBe("");
 });
 
 test("refuses a crash with a duration, and a meaningless clock", () =>
