@@ -21,13 +21,14 @@ const MEMORY_PARTS = 4;
 /** Returns the options of a store's only node. */
 export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runtime: Runtime): NodeOptions {
   const settings = { ...given };
-  settings["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS);
+  const hasDisk = given["dataDir"] !== undefined;
+  settings["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS, hasDisk);
   return {
     ...settings,
     nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
     myid: 1,
     runtime,
-    enableDataPersistence: given["dataDir"] !== undefined,
+    enableDataPersistence: hasDisk,
   };
 }
 

@@ -3,7 +3,7 @@
 // There are two budgets: the memory that the node may use, and V8's heap, which has a limit of its own. Of each, a
 // reserve is set aside, and the rest is divided equally among the groups. A group uses its two shares as follows:
 //
-//   share of the memory   2/5   the state, which is its keys and values
+//   share of the memory   2/5   the state, which is its keys and values; 1/8 on a node without a disk
 //   share of the heap     1/3   the part of the state that lies on the heap
 //                         1/16  the history of changes
 //                         1/16  the objects of the log's entries, whose bytes lie outside the heap
@@ -67,26 +67,9 @@ function memoryShareOf({ groups, maxMemoryBytes }: Config, { memoryBytes = Infin
   return Math.max(bytes - RESERVED_MEMORY_BYTES, bytes / 2) / Math.max(1, groups.length);
 }
 
-/**
- * Returns the bytes of state that a group's share of the memory holds. `limitByHeap` is the limit that follows from its
- * share of the heap.
- */
-function stateByMemory(config: Config, sizes: MemorySizes, limitByHeap: number): number {
-  const share = memoryShareOf(config, sizes);
-  const withDisk = share * STATE_OF_MEMORY;
-  if (config.enableDataPersistence !== false) return withDisk;
-
-  // Programs rely on storing as much as the heap's limit admits, so the lack of a disk does not lower it below that.
-  const withoutDisk = Math.max(share * DISKLESS_STATE_OF_MEMORY, limitByHeap);
-  return Math.min(withDisk, withoutDisk);
-}
-
-/**
- * Returns the bytes of state that a group on a node without a disk can have, with room for its log and snapshots. The
- * default limit may be higher (see `stateByMemory`), so the node warns when a group grows beyond this size.
- */
-export function disklessStateOf(config: Config, sizes: MemorySizes): number {
-  return Math.floor(memoryShareOf(config, sizes) * DISKLESS_STATE_OF_MEMORY);
+/** Returns the fraction of a group's share of the memory that its state may take. */
+function stateOfMemory(hasDisk: boolean): number {
+  return hasDisk ? STATE_OF_MEMORY : DISKLESS_STATE_OF_MEMORY;
 }
 
 /**
@@ -94,10 +77,14 @@ export function disklessStateOf(config: Config, sizes: MemorySizes): number {
  * machine's memory is not known. The node gets one of `parts` equal parts of the memory. If that would hold less state
  * than the node's heap does, it gets more, up to the whole memory.
  */
-export function partOfMemory({ heapBytes = 0, memoryBytes }: MemorySizes, parts: number): number | undefined {
+export function partOfMemory(
+  { heapBytes = 0, memoryBytes }: MemorySizes,
+  parts: number,
+  hasDisk = true,
+): number | undefined {
   if (!memoryBytes) return memoryBytes;
   // With this much memory, the state's fraction of the memory equals its fraction of the heap.
-  const memoryToMatchHeap = (heapBytes * STATE_OF_HEAP) / STATE_OF_MEMORY + RESERVED_MEMORY_BYTES;
+  const memoryToMatchHeap = (heapBytes * STATE_OF_HEAP) / stateOfMemory(hasDisk) + RESERVED_MEMORY_BYTES;
   const wanted = Math.max(memoryBytes / parts, memoryToMatchHeap);
   return Math.ceil(Math.min(memoryBytes, wanted));
 }
@@ -121,7 +108,9 @@ export function stateLimitsOf(config: Config, sizes: MemorySizes): StateLimits {
   const excessHistory = Math.max(0, historyBytes - historyShare);
   const minStateShare = stateShare / 4;
   const limitByHeap = Math.floor(Math.max(stateShare - excessHistory, minStateShare));
-  const limitByMemory = Math.floor(stateByMemory(config, sizes, limitByHeap));
+  const limitByMemory = Math.floor(
+    memoryShareOf(config, sizes) * stateOfMemory(config.enableDataPersistence !== false),
+  );
 
   if (maxStateBytes !== undefined || limitByMemory === Infinity) {
     return { valueBytes, stateBytes: maxStateBytes ?? limitByHeap, keys, historyBytes };

@@ -1,8 +1,8 @@
-// Finds data that a node overlooks because it lies in the wrong place. A node reads only `DATA_DIR/node-ID`, and starts
-// empty if nothing is there. A restore by hand easily misses that place: `cp -r restored/node-1 data` puts the files
+// Finds data that a node would overlook because it lies in the wrong place. A node reads only `DATA_DIR/node-ID`.
+// A restore by hand easily misses that place: `cp -r restored/node-1 data` puts the files
 // one level too high if `data` is missing, and `cp -r restored data` one level too deep if it exists.
 //
-// The node only warns, because programs also keep one store inside another's directory on purpose.
+// Programs also keep one store inside another's directory on purpose. They say so by creating the empty `node-ID`.
 
 import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
@@ -10,41 +10,51 @@ import { basename, dirname, join, resolve } from "node:path";
 import { holdsNodeLog, storesIn } from "../../storage/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
-import { FILE } from "./identity-file.js";
+import { FILE, WrongDirectoryError } from "./identity-file.js";
 
-type Place = Pick<ResolvedNode, "dataDir" | "myid" | "nodes" | "join">;
+type Place = Pick<ResolvedNode, "dataDir" | "myid"> & { readonly isAlone: boolean };
 
-/** Returns a warning if a node is about to start without data that lies near its own directory. */
-export function overlookedDataWarning({ dataDir, myid, nodes, join: isJoining }: Place): string | undefined {
+/**
+ * Call it before a node that does not join a cluster creates any file.
+ * @throws WrongDirectoryError if the node would begin an empty store, although data lies near its own directory.
+ */
+export function refuseOverlookedData({ dataDir, myid, isAlone }: Place): void {
   const path = resolve(dataDir);
   const ownDirectory = join(path, `node-${myid}`);
-  const isAlone = nodes.length === 1 && !isJoining;
+  if (holdsNodeLog(ownDirectory)) return;
 
+  // `cp -r restored/node-1 data/node-1` leads here if its target exists, so that directory shows no intent.
+  const inOwnDirectory = join(ownDirectory, `node-${myid}`);
+  if (hasNodeFiles(inOwnDirectory)) throw new WrongDirectoryError(describeMisplaced(inOwnDirectory, ownDirectory));
+  if (existsSync(ownDirectory)) return;
+
+  const problem = overlookedIn(path, ownDirectory, isAlone);
+  if (problem === undefined) return;
+  throw new WrongDirectoryError(`${problem}. For a new, separate store, first create the empty folder ${ownDirectory}`);
+}
+
+/** Says which data a store that begins in `ownDirectory` would overlook, and how to use it. */
+function overlookedIn(dataDir: string, ownDirectory: string, isAlone: boolean): string | undefined {
   // `kvraft cluster` keeps the first group of a sharded store in g1/.
-  if (isAlone && existsSync(join(path, "g1", CLUSTER_FILE))) {
-    return `node ${myid} serves none of the keys of the sharded store in ${path}; start that store with "kvraft cluster", and use connect`;
+  if (isAlone && existsSync(join(dataDir, "g1", CLUSTER_FILE))) {
+    return `${dataDir} holds a sharded store, which one node cannot serve; start it with "kvraft cluster", and use connect`;
   }
-  if (holdsNodeLog(ownDirectory)) return undefined;
 
-  const misplaced = misplacedIn(path, `node-${myid}`);
-  if (misplaced === path && isNodeDirectoryName(path)) {
-    return `node ${myid} starts an empty store inside the data in ${path}; to use that data, set dataDir to ${dirname(path)}`;
+  const misplaced = misplacedIn(dataDir, basename(ownDirectory));
+  if (misplaced === dataDir && isNodeDirectoryName(dataDir)) {
+    return `${dataDir} is inside a data directory; to use that data, set dataDir to ${dirname(dataDir)}`;
   }
-  if (misplaced !== undefined) {
-    const level = misplaced === path ? "high" : "deep";
-    return (
-      `node ${myid} starts empty, because the node's files in ${misplaced} lie one level too ${level}; ` +
-      `to use them, stop this node, and move them to ${ownDirectory}, in place of the new files there`
-    );
-  }
+  if (misplaced !== undefined) return describeMisplaced(misplaced, ownDirectory);
 
   // The nodes of a cluster may share a dataDir, and its peers notice a node that returns under another id.
   const others = isAlone ? storesIn(dataDir) : [];
   if (others.length === 0) return undefined;
-  return (
-    `node ${myid} starts an empty store beside the data in ${others.join(", ")}; ` +
-    "to use that data, start a node with the id in that directory's name"
-  );
+  return `${others.join(", ")} has the data of another node; to use it, start a node with the id in that directory's name`;
+}
+
+function describeMisplaced(found: string, ownDirectory: string): string {
+  const level = found === dirname(ownDirectory) ? "high" : "deep";
+  return `the node's files in ${found} lie one level too ${level}; to use them, move them to ${ownDirectory}`;
 }
 
 /**

@@ -8,7 +8,6 @@ import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { memoryOf, stateLimitsOf, withRoomForUncounted } from "../config/state-limits.js";
-import { disklessMemoryCheck, type MemoryCheck } from "../monitoring/diskless-memory.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import { sharedLimits } from "./shared-limits.js";
 
@@ -24,8 +23,6 @@ export class MemoryReports {
    */
   readonly #led = new Map<NodeShardServer, Map<number, MemoryReport>>();
   readonly #inBackground: SingleFlight<number | NodeShardServer>;
-  /** Warns if a store without a disk is too large for the memory. It is undefined if that cannot happen. */
-  readonly #checkMemory: MemoryCheck | undefined;
 
   /** Takes over the limits of the node's key/value groups. Returns null if the runtime does not know its memory. */
   static start(parts: Parts): MemoryReports | null {
@@ -36,8 +33,6 @@ export class MemoryReports {
   private constructor(parts: Parts) {
     this.#parts = parts;
     this.#inBackground = singleFlight(reportTo(parts, "adapting the limits to the members' memory has failed"));
-    const { config, logger, runtime } = parts;
-    this.#checkMemory = disklessMemoryCheck(config, runtime, config.maxMemoryBytes, (text) => logger.warn({}, text));
     for (const { kv } of parts.groups.values()) {
       if (kv === null) continue;
       // The proposer is the internal part of a service that writes a leader's entries. It asks `limitPolicy` which
@@ -50,13 +45,8 @@ export class MemoryReports {
   }
 
   poll(): void {
-    this.#warnIfOutgrowingMemory();
     this.#askPeers();
     this.#updateSoleVoters();
-  }
-
-  #warnIfOutgrowingMemory(): void {
-    for (const { kv } of this.#parts.groups.values()) if (kv !== null) this.#checkMemory?.(kv.status().bytes);
   }
 
   /**

@@ -37,7 +37,7 @@ import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import { Identity } from "../identity/identity.js";
-import { overlookedDataWarning } from "../identity/misplaced.js";
+import { refuseOverlookedData } from "../identity/misplaced.js";
 import type { Loading } from "../protocol/loading.js";
 import { isOutdated } from "../peers/outdated.js";
 import { timedDisk, type GroupObserver } from "../group/observer.js";
@@ -124,13 +124,15 @@ export class NodeFiles {
   /** Opens node.json. Call it before any other method. @throws what `Identity.open` throws. */
   async openIdentity(): Promise<Identity> {
     const { config, disk, runtime } = this.#options;
+    const hasRealFiles = config.enableDataPersistence && isRealDisk(disk);
+    // A node that joins, or replaces its lost data, gets the cluster's data from the others.
+    if (hasRealFiles && !config.join && !config.replaceLostData) {
+      refuseOverlookedData({ ...config, isAlone: config.nodes.length === 1 });
+    }
+
     if (config.enableDataPersistence) await this.reserve.load();
     this.#identity = await Identity.open(config, runtime, this.reserve.disk).catch(throwWithCopyAdvice);
-    if (config.enableDataPersistence && isRealDisk(disk)) {
-      hideNodeFromGit(this.#identity.directory, { warn: (message) => this.#warn(message) });
-      const warning = overlookedDataWarning(config);
-      if (warning !== undefined) this.#warn(warning);
-    }
+    if (hasRealFiles) hideNodeFromGit(this.#identity.directory, { warn: (message) => this.#warn(message) });
     return this.#identity;
   }
 

@@ -8,7 +8,9 @@ import * as keyv from "../../adapters/keyv.js";
 import * as unstorage from "../../adapters/unstorage.js";
 import * as main from "../../index.js";
 import { facadeOf, withDefaultTimeout, type Clerk } from "../../kvraft/internal.js";
-import { Internal, poll, type Runtime } from "../../runtime/index.js";
+import { checkOptions, checkSettingNames, Internal, poll, type Runtime } from "../../runtime/index.js";
+import { CLIENT_OPTIONS } from "../../server/client/options.js";
+import { withConfigErrors } from "../../server/config/error.js";
 import * as server from "../../server/index.js";
 import type { Endpoint } from "../network/index.js";
 import { refusingView, type View } from "./view.js";
@@ -72,10 +74,10 @@ export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess):
 
 /** Returns the simulated `KvClient` for a call of `connect`. It ignores the addresses and credentials in `args`. */
 function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknown[]): object {
-  const { timeoutMs = Infinity } = Object.assign(
-    {},
-    ...args.filter((each) => typeof each === "object"),
-  ) as server.ClientSettings;
+  const settings = args.filter((each) => typeof each === "object" && !Array.isArray(each));
+  const options = Object.assign({}, ...settings) as server.ClientSettings;
+  withConfigErrors(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
+  const { timeoutMs = Infinity } = options;
   const clerks: Clerk[] = [];
   const makeClerk = (): Clerk => {
     const clerk = access.makeClerk();
@@ -92,8 +94,9 @@ function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknow
     nodes: access.servers().map((_, index) => index + 1),
     makeClerk,
     whyNot,
-    ready: async (options: { timeoutMs?: number } = {}): Promise<void> => {
-      const polling = { intervalMs: READY_POLL_MS, timeoutMs: options.timeoutMs ?? READY_TIMEOUT_MS };
+    ready: async (limits: { timeoutMs?: number } = {}): Promise<void> => {
+      checkOptions("ready", limits, ["timeoutMs"]);
+      const polling = { intervalMs: READY_POLL_MS, timeoutMs: limits.timeoutMs ?? READY_TIMEOUT_MS };
       const isReady = await poll(access.runtime.clock, polling, () => whyNot() === "");
       if (!isReady) throw new server.UnavailableError(`no node can be reached. ${whyNot()}`);
     },

@@ -1,28 +1,41 @@
 // @module-tag slow
 
-import { cpSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { realRuntime } from "../../../runtime/index.js";
+import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { openStore, startNode } from "../../../server/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { addresses, scratch } from "../../harness/process/nodes.js";
 
-test("a lone node warns if it starts an empty store beside the data of another id, or inside it", async () => {
+const refusal = (message: RegExp) => ({ code: "WRONG_DIRECTORY", message: expect.stringMatching(message) });
+
+test("a lone node refuses to begin beside the data of another id, or inside it", async () => {
   const root = scratch();
-  const warningsAs = async (myid: number, dataDir = root): Promise<string[]> => {
-    const warnings: string[] = [];
-    const runtime = { ...realRuntime(), warn: (message: string) => void warnings.push(message) };
-    const node = await startNode({ dataDir, myid, nodes: [{ id: myid, host: "127.0.0.1", port: 0 }], runtime });
-    await node.close();
-    return warnings;
-  };
-  expect(await warningsAs(11)).toEqual([]);
-  expect(await warningsAs(1)).toEqual([expect.stringMatching(/node 1 starts an empty store beside .*node-11;/)]);
-  expect(await warningsAs(11)).toEqual([]);
-  expect(await warningsAs(1, `${root}/node-1`)).toEqual([expect.stringMatching(/empty store inside .*node-1;/)]);
+  const startAs = async (myid: number, dataDir = root) =>
+    (await startNode({ dataDir, myid, nodes: [{ id: myid, host: "127.0.0.1", port: 0 }] })).close();
+  await startAs(11);
+  await expect(startAs(1)).rejects.toMatchObject(refusal(/node-11 has the data of another node/));
+  await expect(startAs(11, join(root, "node-11"))).rejects.toMatchObject(refusal(/inside a data directory/));
+  await startAs(11);
+});
+
+test.each([false, true])("a store refuses the directory of a sharded store (shared: %s)", async (shared) => {
+  const dataDir = scratch();
+  mkdirSync(join(dataDir, "g1"));
+  writeFileSync(join(dataDir, "g1", CLUSTER_FILE), "{}");
+  await expect(openStore({ dataDir, shared })).rejects.toMatchObject(refusal(/holds a sharded store/));
+});
+
+test.each([false, true])("stores are nested on purpose as the error says (shared: %s)", async (shared) => {
+  const dataDir = scratch();
+  await (await openStore({ dataDir: join(dataDir, "sessions"), shared })).close();
+  const { message } = await openStore({ dataDir, shared }).catch((error) => error);
+  mkdirSync(/create the empty folder (.*)$/.exec(message)[1]);
+  await using kv = await openStore({ dataDir, shared });
+  expect(await kv.increment("visits")).toBe(1);
 });
 
 describe.each([
@@ -33,28 +46,32 @@ describe.each([
   async function misplaced() {
     const source = scratch();
     const dataDir = join(scratch(), "data");
-    await (await openStore({ dataDir: source })).close();
+    await using kv = await openStore({ dataDir: source });
+    await kv.put("kept", "yes");
+    await kv.close();
     cpSync(join(source, from), join(dataDir, to), { recursive: true });
-    const warnings: string[] = [];
-    const runtime = { ...realRuntime(), warn: (message: string) => void warnings.push(message) };
-    return { dataDir, runtime, warnings };
+    return dataDir;
   }
 
-  test("a store warns, names the right place, and opens", async () => {
-    const { dataDir, runtime, warnings } = await misplaced();
-    await (await openStore({ dataDir, runtime })).close();
-    expect(warnings).toEqual([expect.stringMatching(expected)]);
-    expect(warnings[0]).toContain(`move them to ${join(dataDir, "node-1")},`);
+  test.each([false, true])("a store refuses, and opens once they are moved as it says (shared: %s)", async (shared) => {
+    const dataDir = await misplaced();
+    const before = readdirSync(dataDir, { recursive: true });
+    const error = await openStore({ dataDir, shared }).catch((caught) => caught);
+    expect(error).toMatchObject(refusal(expected));
+    expect(readdirSync(dataDir, { recursive: true })).toEqual(before);
 
-    // A program may nest its stores on purpose, so a store that has a log stays silent.
-    await (await openStore({ dataDir, runtime })).close();
-    expect(warnings).toHaveLength(1);
+    const [, found, place] = /files in (\S+) lie .* move them to (\S+node-1)/.exec(error.message);
+    const names = readdirSync(found);
+    mkdirSync(place, { recursive: true });
+    for (const name of names) renameSync(join(found, name), join(place, name));
+    await using kv = await openStore({ dataDir, shared });
+    expect(await kv.get("kept")).toBe("yes");
   });
 
-  test("a cluster's node warns too", async () => {
-    const { dataDir, runtime, warnings } = await misplaced();
-    await (await startNode({ dataDir, myid: 1, nodes: await addresses(3), runtime })).close();
-    expect(warnings).toEqual([expect.stringMatching(expected)]);
+  test("a cluster's node refuses too, unless it joins", async () => {
+    const options = { dataDir: await misplaced(), myid: 1, nodes: await addresses(3) };
+    await expect(startNode(options)).rejects.toMatchObject(refusal(expected));
+    await (await startNode({ ...options, join: true })).close();
   });
 });
 

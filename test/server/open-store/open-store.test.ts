@@ -173,15 +173,3 @@ test("kvraft/server exports every error of the Clerk", () => {
   expect(errors.length).toBeGreaterThan(10);
   expect(errors.map(([name]) => name).filter((name) => !(name in server))).toEqual([]);
 });
-
-test('the dataDir ":memory:" is a directory, with a warning', () =>
-  simulate({ seed: SEED }, async (world) => {
-    const warnings: string[] = [];
-    const runtime = { ...world, warn: (message: string) => void warnings.push(message) };
-    const disk = new SimDisk(world);
-    for (const visits of [1, 2]) {
-      await using kv = await openStore({ runtime, dataDir: ":memory:", disk: disk.mount() });
-      expect(await kv.increment("visits")).toBe(visits);
-      expect(warnings.splice(0)).toEqual([expect.stringContaining("leave out dataDir")]);
-    }
-  }));
