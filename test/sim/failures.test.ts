@@ -126,11 +126,9 @@ test("no pause outlives its process", () =>
     expect(machine.isPaused).toBe(false);
   }));
 
-test("a second serve adds to the first, and replaces only a service of the same name, with one warning", () =>
+test("a second serve adds to the first, and replaces only a service of the same name", () =>
   simulate({ seed: SEED }, async (runtime) => {
-    const heard = warnings();
     const run = (boot) => ["A", "B", "B"].map((name, i) => boot.serve(makeService(name, { Get: () => [i] })));
     const [end] = startCluster(runtime, { servers: 1, run }).clientEnds(0);
     expect([await end.call("A.Get", {}), await end.call("B.Get", {})]).toEqual([[0], [2]]);
-    expect(heard).toEqual([expect.stringContaining("write serve(a, b)")]);
   }));

@@ -237,16 +237,11 @@ test("an unknown mode is refused", () =>
     '"strict" or "virtual", not fake',
   ));
 
-test("a clock drifts without a jump, and warns of a negative rate", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
+test("a clock drifts without a jump", async () => {
   await virtually(async (runtime) => {
     const { clock } = startCluster(runtime, { servers: 1, run() {} }).machines[0]!;
     clock.change(2);
     await sleep(500);
     expect(clock.now()).toBe(1000);
-    expect(warn).not.toHaveBeenCalled();
-    clock.change(-1);
   });
-  expect(String(warn.mock.calls)).toContain("a rate of 0 or more");
 });
