@@ -6,8 +6,7 @@
 //   1. Read the stored progress (schedule.ts).
 //   2. Compare clocks with the other processes, if that is due (poll.ts, clock.ts).
 //   3. Choose the next period (planner.ts), and sleep until it starts.
-//   4. If that period is overdue, wait for other processes that could reveal a wrong clock (outage.ts).
-//   5. Run the job's function, and record the period as done.
+//   4. Run the job's function, and record the period as done.
 
 import { Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, errorBeforeStart, withDeadline, type CallOptions } from "../../../runtime/index.js";
@@ -18,7 +17,6 @@ import { wasAborted } from "../leases/checked-signal.js";
 import type { Waiter } from "../locks/lock.js";
 import { JobClock, TOLERANCE_MS } from "./clock.js";
 import { JobCreation } from "./creation.js";
-import { OutageWait } from "./outage.js";
 import { JobPlanner } from "./planner.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
 import { registerJob } from "./registry.js";
@@ -79,6 +77,8 @@ export interface Job extends AsyncDisposable {
 
 const INITIAL_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 60_000;
+/** While the planner doubts the time, the clocks are polled at this interval. */
+const DOUBT_POLL_MS = 2000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
 
@@ -117,7 +117,7 @@ export class JobRunner implements Job {
     this.#job = job;
     this.#options = options;
     this.#reporter = new JobReporter(store, options.onError);
-    this.#clock = new JobClock(store.runtime, periodMs, {
+    this.#clock = new JobClock(store.runtime, {
       onSkew: (what) => this.#reporter.reportSkew(`${what}; check the time synchronization`),
       onSuspend: (sleptMs) => this.#creation.onSuspend(sleptMs),
     });
@@ -128,7 +128,6 @@ export class JobRunner implements Job {
       schedule: this.#schedule,
       clock: this.#clock,
       creation: this.#creation,
-      poll: this.#poll,
       reporter: this.#reporter,
     });
 
@@ -222,7 +221,6 @@ export class JobRunner implements Job {
     const tenure = beginTenure(lock, this.#closing.signal, this.#graceOver.signal);
 
     this.#poll.reset();
-    this.#planner.onLockAcquired();
     try {
       const work = this.#runDue(tenure, onRunRecorded);
       // Wait for the work, but stop waiting if it is abandoned. `withDeadline` gets only that signal, and no timeout.
@@ -237,21 +235,22 @@ export class JobRunner implements Job {
   /** The lock holder's loop, whose steps the top of this file lists. Each `continue` goes back to step 1. */
   async #runDue({ lock, stop, runSignal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
-    const outage = new OutageWait(this.#store, this.#clock, this.#creation, this.#poll);
     while (!stop.aborted) {
       const progress = await readProgress(this.#store, stop);
       await this.#poll.update(progress.lastMs, stop);
 
       const plan = await this.#planner.plan(progress, stop);
-      // Another process has changed the progress since it was read, so read it again.
-      if (plan === null) continue;
+      if (plan === "overwritten") continue;
+      if (plan === "mustWait") {
+        await this.#store.runtime.clock.sleep(DOUBT_POLL_MS, stop);
+        this.#poll.reset();
+        continue;
+      }
 
-      const { nextMs, version, createdMs } = plan;
+      const { position, version } = plan;
+      const { nextMs } = position;
       const isDue = await this.#sleepUntil(nextMs, progress, stop);
       if (!isDue) continue;
-
-      const hasPolled = await outage.pollIfOverdue(nextMs, periodMs, stop);
-      if (hasPolled) continue;
 
       // A process that was paused may have lost the lock, and another process may have run this period.
       const isHeld = await lock.isStillHeld(runSignal);
@@ -274,7 +273,7 @@ export class JobRunner implements Job {
       // done all its work, and must not run again.
       if (wasAborted(runSignal)) return this.#onAbortedRun(nextMs);
 
-      const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
+      const done = { ...this.#schedule, ...position, lastMs: dueMs, nextMs: dueMs + periodMs };
       // If another process has written the progress meanwhile, this write has no effect, and the next round reads that.
       await writeProgress(this.#store, version, done, abandoned);
       this.#reporter.onRecorded();
@@ -301,11 +300,10 @@ export class JobRunner implements Job {
    */
   async #sleepUntil(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
-    const { offset, isConfirmed, disruptions } = clock;
+    const { offset, disruptions } = clock;
+    // A single process that disagrees from now on must not change the job's time.
+    clock.establish();
     while (clock.now() < timeMs) {
-      // Waiting commits the job to this clock. A single process that disagrees later must not change the job's time.
-      clock.establish();
-
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
       const leftMs = Math.ceil(timeMs - clock.now());
       // The alarm matters only in tests. It stops fake timers from jumping past the start of the period.
@@ -318,7 +316,7 @@ export class JobRunner implements Job {
 
       await this.#poll.update(lastMs, signal);
       if (clock.disruptions !== disruptions) return false;
-      if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;
+      if (Math.abs(clock.offset - offset) > TOLERANCE_MS) return false;
     }
     return true;
   }

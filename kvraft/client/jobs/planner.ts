@@ -1,43 +1,38 @@
 // Chooses the next period of a periodic job (`Clerk.every`), for the process that holds the job's lock.
 //
-// Usually that is the period after the last recorded run (schedule.ts). The rest of this file repairs progress that a
-// wrong clock has written. A time is *confirmed* if a majority of at least two processes agrees with it (clock.ts). A
-// first period that was chosen by an unconfirmed clock is a *guess*.
+// Usually that is the period after the last recorded run (schedule.ts). If that period is overdue, or that run lies in
+// the future, either this clock is wrong or an earlier one was. So the process first waits until its time has lasted
+// (clock.ts), and then believes it:
 //
-//   finding                                            response
-//   A majority shows that the guess was far ahead.     The job starts anew from the present.
-//   The next period lies before the job's creation,    The job starts anew from its true creation (creation.ts), and
-//   because the creator's clock was behind.            reports the periods that it skips.
-//   The last run lies in the future.                   If the clock is confirmed, the job rewinds to the present.
-//                                                      Otherwise it normally moves its clock up to that run.
+//   finding                                              response
+//   The last run lies in the future.                     The job *rewinds* to the present, and remembers that run.
+//   The time has jumped up to the remembered run.        The job goes on from there, so that no downtime is lost.
+//   Overdue periods lie before the job's creation.       The job skips them (creation.ts).
+//   The job seems to have been down for far longer       The job skips them too, because its creator's clock was
+//   than it has ever run.                                probably set while no process ran.
 
 import { formatTimeOfDay } from "../../../runtime/index.js";
-import { describeMs, TOLERANCE_MS, type JobClock } from "./clock.js";
+import { describeMs, SETTLE_MS, TOLERANCE_MS, type JobClock } from "./clock.js";
 import type { JobCreation } from "./creation.js";
-import type { ClockPoll } from "./poll.js";
 import type { JobReporter } from "./reporter.js";
-import { isSameSchedule, nextPeriod, periodStart, writeProgress, type Progress, type Schedule } from "./schedule.js";
+import { hasRun, isSameSchedule, nextPeriod, NOTE_NAMES, periodStart, writeProgress } from "./schedule.js";
+import type { Position, Progress, Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
 
-/** The next run. It also has the `version` and `createdMs` with which that run must be recorded. */
-export interface Plan extends Pick<Progress, "version" | "createdMs"> {
-  /** The start of the period to run. */
-  readonly nextMs: number;
-}
+/** The wait before a period that is only a little late. It lets other processes appear and outvote a wrong clock. */
+const SHORT_WAIT_MS = 6000;
+/** A downtime is incredible if it has more than this many periods, and more than this many for each recorded run. */
+const CREDIBLE_PERIODS = 500;
+const CREDIBLE_PERIODS_PER_RUN = 100;
 
-/**
- * Where the job goes on. `lastMs` is the start of the last period that counts as done, and `nextMs` that of the next.
- */
-type Choice =
-  | { readonly kind: "continue"; readonly lastMs: number; readonly nextMs: number }
-  | { readonly kind: "rewind"; readonly nextMs: number }
-  | {
-      readonly kind: "startAnew";
-      readonly lastMs: number;
-      readonly nextMs: number;
-      /** The period that would have run next. A new job has none. */
-      readonly pendingMs: number | undefined;
-    };
+/** The job's stored position, or why there is none to go by. After either reason, the caller must plan again. */
+export type Plan = { readonly position: Position; readonly version: number } | "mustWait" | "overwritten";
+
+/** A position, and the report that is due once it is stored. */
+interface Choice {
+  readonly position: Position;
+  readonly report?: string;
+}
 
 /** The parts of a `JobRunner` (every.ts) that its planner works with. */
 interface JobParts {
@@ -45,173 +40,153 @@ interface JobParts {
   readonly schedule: Schedule;
   readonly clock: JobClock;
   readonly creation: JobCreation;
-  readonly poll: ClockPoll;
   readonly reporter: JobReporter;
 }
 
 export class JobPlanner {
-  readonly #store: JobStore;
-  readonly #schedule: Schedule;
-  readonly #clock: JobClock;
-  readonly #creation: JobCreation;
-  readonly #poll: ClockPoll;
-  readonly #reporter: JobReporter;
-  /** The monotonic time of the call to `every`. */
-  readonly #startedAt: number;
-  /**
-   * Set while this process has guessed the first period, and no majority has judged the guess. It holds the clock's
-   * offset at the guess, without the part of that offset which came from suspends.
-   */
-  #guess: { readonly offsetWithoutSuspends: number } | undefined;
-  /** The version of the progress whose future last run has been reported, so that the warning is not repeated. */
-  #reportedVersion = 0;
+  readonly #parts: JobParts;
 
-  constructor({ store, schedule, clock, creation, poll, reporter }: JobParts) {
-    this.#store = store;
-    this.#schedule = schedule;
-    this.#clock = clock;
-    this.#creation = creation;
-    this.#poll = poll;
-    this.#reporter = reporter;
-    this.#startedAt = store.runtime.clock.now();
+  constructor(parts: JobParts) {
+    this.#parts = parts;
   }
 
-  /** Forgets an earlier guess, because other processes may have run the job since. */
-  onLockAcquired(): void {
-    this.#guess = undefined;
+  /** Chooses the next period to run, and stores the job's position if it has changed. */
+  async plan(progress: Progress, signal: AbortSignal): Promise<Plan> {
+    const { store, schedule, reporter } = this.#parts;
+    const stored = this.#positionOf(progress);
+    const mustWait = this.#mustWait(stored);
+    const { position, report } = mustWait ? this.#noteDoubt(stored) : this.#repair(stored, progress.version);
+
+    const isStored =
+      isSameSchedule(schedule, progress.schedule) &&
+      (progress.nextMs ?? stored.nextMs) === position.nextMs &&
+      NOTE_NAMES.every((name) => isSameTime(position[name], progress.notes[name]));
+    const version = isStored
+      ? progress.version
+      : await writeProgress(store, progress.version, { ...schedule, ...position }, signal);
+    if (version === undefined) return "overwritten";
+
+    if (report !== undefined) reporter.reportSkew(report);
+    return mustWait ? "mustWait" : { position, version };
   }
 
-  /**
-   * Chooses the next period to run, and stores a new or changed schedule. Returns null if another process has written
-   * first.
-   */
-  async plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
-    const schedule = this.#schedule;
-    const { version } = progress;
-
-    const wasWrongGuess = this.#wasGuessAhead();
-    if (this.#clock.isConfirmed) this.#guess = undefined;
-    const createdMs = this.#creationEstimateToStore(progress);
-    const choice = this.#choose(progress, wasWrongGuess);
-
-    // A rewind is stored only after the next run, because another process may yet prove this clock wrong.
-    if (choice.kind === "rewind") return { nextMs: choice.nextMs, version };
-
-    const { lastMs, nextMs } = choice;
-    const isStored = isSameTime(createdMs, progress.createdMs) && isSameSchedule(schedule, progress.schedule);
-    if (choice.kind === "continue" && isStored) return { nextMs, version, createdMs };
-
-    const written = await writeProgress(this.#store, version, { ...schedule, lastMs, nextMs, createdMs }, signal);
-    if (written === undefined) return null;
-
-    // After a new start, all periods up to `lastMs` count as done. If the pending one is among them, it will never run.
-    const pendingMs = choice.kind === "startAnew" ? choice.pendingMs : undefined;
-    if (pendingMs !== undefined && pendingMs <= lastMs) this.#reportDropped(pendingMs, lastMs);
-    return { nextMs, version: written, createdMs };
-  }
-
-  /** Applies the table at the top of this file. */
-  #choose(progress: Progress, wasWrongGuess: boolean): Choice {
-    const clock = this.#clock;
-    const { periodMs } = this.#schedule;
-    const { lastMs } = progress;
-    const isNewJob = lastMs === undefined;
-    if (isNewJob) return this.#startAnew(/* pendingMs */ undefined);
-
-    const pendingMs = progress.nextMs ?? lastMs + periodMs;
-    const correctedMs = this.#creation.correctedMs(progress.createdMs);
-    const isPendingBeforeCreation = correctedMs !== undefined && pendingMs < correctedMs - TOLERANCE_MS;
-    if (isPendingBeforeCreation) return this.#startAnew(pendingMs, correctedMs);
-    if (wasWrongGuess) return this.#startAnew(pendingMs);
-
-    const isLastRunInFuture = lastMs > clock.now() + periodMs + TOLERANCE_MS;
-    if (isLastRunInFuture) {
-      const aheadMs = lastMs - clock.now();
-      if (this.#trustsClockOver(progress)) return this.#rewind(progress, aheadMs);
-      clock.advanceTo(lastMs, periodMs);
-      const remedy = `the job continues from that run; if this clock is right, delete the key ${this.#store.prefix}.last`;
-      this.#reportFutureRun(progress, aheadMs, remedy);
+  /** Returns where the stored progress leaves the job under this process's schedule. */
+  #positionOf(progress: Progress): Position {
+    const { clock, creation, schedule } = this.#parts;
+    const { lastMs, notes } = progress;
+    if (lastMs === undefined) {
+      // A test's fake timers may have skipped periods between the call to `every` and this moment.
+      const originMs = Math.floor(clock.isFake ? clock.startMs : clock.now());
+      creation.markOrigin(originMs);
+      return { ...this.#after(originMs), originMs };
     }
 
-    return { kind: "continue", lastMs, nextMs: nextPeriod(this.#schedule, lastMs, progress, clock.now()) };
+    if (notes.originMs !== undefined && lastMs <= clock.now()) creation.recallOrigin(notes.originMs);
+    return { ...notes, lastMs, nextMs: nextPeriod(schedule, lastMs, progress, clock.now()) };
   }
 
-  /** Whether a majority now shows that the clock which guessed the first period was more than a period ahead. */
-  #wasGuessAhead(): boolean {
-    const clock = this.#clock;
-    if (this.#guess === undefined || !clock.isConfirmed) return false;
+  /** Returns the position in which the period that contains `timeMs` is the last one done. */
+  #after(timeMs: number): Position {
+    const { schedule } = this.#parts;
+    const lastMs = periodStart(schedule, timeMs);
+    return { lastMs, nextMs: lastMs + schedule.periodMs };
+  }
 
-    // If the clock had not been corrected since the guess, only suspends would have changed its offset.
-    const uncorrectedOffset = this.#guess.offsetWithoutSuspends + clock.suspendedMs;
-    return uncorrectedOffset - clock.offset > this.#schedule.periodMs + TOLERANCE_MS;
+  /** Whether going on from this position would leave out a period. One run that was early is no reason to repeat it. */
+  #isInFuture(position: Position): boolean {
+    const { clock, schedule } = this.#parts;
+    const { lastMs, nextMs } = position;
+    return (hasRun(lastMs, position) ? nextMs - 2 * schedule.periodMs : lastMs) > clock.now() + TOLERANCE_MS;
+  }
+
+  // ---- the wait for the time to last --------------------------------------------------------------------------------
+
+  #mustWait(position: Position): boolean {
+    const { clock } = this.#parts;
+    const lateMs = clock.now() - position.nextMs;
+    const isInFuture = this.#isInFuture(position);
+    if (clock.isFake || (lateMs <= TOLERANCE_MS && !isInFuture)) return false;
+
+    const waitMs = isInFuture || lateMs > SETTLE_MS ? SETTLE_MS : SHORT_WAIT_MS;
+    const doubtedMs = clock.isOnProbation ? undefined : this.#doubtedMs(position);
+    const byAllProcessesMs = doubtedMs === undefined ? 0 : clock.now() - doubtedMs;
+    return Math.max(clock.lastedMs, byAllProcessesMs) < waitMs;
   }
 
   /**
-   * Returns the `createdMs` for the stored progress. A forward jump of the wall clock suggests that the job was created
-   * later than it seemed. That later time is stored until a majority confirms the clock, because this process may exit
-   * before another one joins.
+   * Returns when the first process began to wait. Later ones continue that wait, or else short-lived workers would
+   * never run the job. It does not count for periods that were far from due then.
    */
-  #creationEstimateToStore(progress: Progress): number | undefined {
-    if (this.#clock.isConfirmed) return undefined;
+  #doubtedMs(position: Position): number | undefined {
+    const { doubtedMs, nextMs } = position;
+    if (doubtedMs === undefined || doubtedMs > this.#parts.clock.now() + TOLERANCE_MS) return undefined;
+    return nextMs <= doubtedMs + SETTLE_MS || this.#isInFuture(position) ? doubtedMs : undefined;
+  }
 
-    // An earlier holder's estimate is passed on, unless this process has started the job anew since, by a guess.
-    const inheritedMs = this.#guess === undefined ? progress.createdMs : undefined;
-    return this.#creation.estimateMs() ?? inheritedMs;
+  #noteDoubt(position: Position): Choice {
+    const doubtedMs = this.#doubtedMs(position) ?? Math.floor(this.#parts.clock.now());
+    return { position: { ...position, doubtedMs, createdMs: this.#createdMs(position) ?? position.createdMs } };
   }
 
   /**
-   * Starts the job at the present, or at `creationMs` if that is earlier. The period that contains that moment counts
-   * as done, because it began before the job existed. `pendingMs` is undefined for a new job.
+   * Returns when the job was created by a time that has not lasted yet, if that is after the next period. This process
+   * may exit meanwhile, so it stores that for its successor.
    */
-  #startAnew(pendingMs: number | undefined, creationMs?: number): Choice {
-    const clock = this.#clock;
-    clock.dropShift();
-    if (pendingMs === undefined) this.#creation.markOrigin();
-    if (!clock.isConfirmed) this.#recordGuess();
-
-    // A test's fake timers may have skipped periods between the call to `every` and this moment.
-    const presentMs = clock.isFake ? this.#startedAt + clock.offset : clock.now();
-    const lastMs = periodStart(this.#schedule, Math.min(presentMs, creationMs ?? presentMs));
-    return { kind: "startAnew", lastMs, nextMs: lastMs + this.#schedule.periodMs, pendingMs };
+  #createdMs({ nextMs }: Position): number | undefined {
+    const { clock, creation } = this.#parts;
+    const offsets = clock.isOnProbation ? [clock.offset, clock.reading.wall] : [clock.offset];
+    return offsets.map((offset) => creation.correctedMs(offset)).find((timeMs) => timeMs > nextMs);
   }
 
-  #recordGuess(): void {
-    this.#guess = { offsetWithoutSuspends: this.#clock.offset - this.#clock.suspendedMs };
-  }
+  // ---- the table at the top of this file ----------------------------------------------------------------------------
 
-  /** Whether this process's clock is more credible than a last run that is recorded for a future time. */
-  #trustsClockOver({ nextMs }: Progress): boolean {
-    // Earlier releases of this library stored no `nextMs`, and did not check their clocks.
-    const isFromOldClient = nextMs === undefined;
-    return this.#clock.isConfirmed || (isFromOldClient && this.#poll.isAlone);
-  }
+  /** `runs` is roughly the number of recorded runs. */
+  #repair(position: Position, runs: number): Choice {
+    if (this.#isInFuture(position)) return this.#rewind(position);
 
-  /** Goes back to the present from a last run that lies `aheadMs` in the future. */
-  #rewind(progress: Progress, aheadMs: number): Choice {
-    // An unconfirmed clock may be the wrong one after all. So the rewind is treated like the creation of a job, which
-    // is repaired if a majority later finds this clock ahead or behind.
-    if (!this.#clock.isConfirmed) {
-      this.#recordGuess();
-      this.#creation.markOrigin();
+    const realMs = this.#firstRealMs(position, runs);
+    const rewoundFromMs = position.nextMs <= (position.rewoundFromMs ?? -Infinity) ? position.rewoundFromMs : undefined;
+    if (position.nextMs < realMs) {
+      const skipped = this.#after(realMs);
+      const [first, last] = [position.nextMs, skipped.lastMs].map(formatTimeOfDay);
+      const report =
+        `the periods from ${first} to ${last} will not run, because a clock seems to have been behind; ` +
+        "if the job has really missed them, run them by hand";
+      return { position: { ...skipped, rewoundFromMs }, report };
     }
 
-    const remedy = "the job continues from the present, so periods that ran early will run again";
-    this.#reportFutureRun(progress, aheadMs, remedy);
-    return { kind: "rewind", nextMs: periodStart(this.#schedule, this.#clock.now()) + this.#schedule.periodMs };
+    const createdMs = this.#createdMs(position);
+    return { position: { ...position, createdMs, rewoundFromMs, doubtedMs: this.#doubtedMs(position) } };
   }
 
-  #reportFutureRun({ version }: Progress, aheadMs: number, remedy: string): void {
-    const found = `its last run is recorded for a time ${describeMs(aheadMs)} ahead of this machine's clock`;
-    if (version !== this.#reportedVersion) this.#reporter.reportSkew(`${found}; ${remedy}`);
-    this.#reportedVersion = version;
+  /** Returns the time before which no period must be made up, or -Infinity. */
+  #firstRealMs(position: Position, runs: number): number {
+    const { nextMs, createdMs, rewoundFromMs } = position;
+    const { clock, creation, schedule } = this.#parts;
+    const { periodMs } = schedule;
+    const ifPast = (timeMs = Infinity): number => (timeMs <= clock.now() ? timeMs : -Infinity);
+
+    // A job that gets there by running its periods one by one has no jump to skip.
+    if (ifPast(rewoundFromMs) > nextMs) return rewoundFromMs as number;
+
+    const correctedMs = Math.max(creation.correctedMs(clock.offset), ifPast(createdMs));
+    if (correctedMs > nextMs) return ifPast(correctedMs);
+
+    // The downtime has ended when a process came back. A job that is merely slow, or keeps failing, skips nothing.
+    const backMs = Math.min(clock.startMs, this.#doubtedMs(position) ?? Infinity);
+    const credibleMs = Math.max(CREDIBLE_PERIODS, CREDIBLE_PERIODS_PER_RUN * runs) * periodMs;
+    return clock.isFake || backMs - nextMs <= credibleMs ? -Infinity : backMs - periodMs;
   }
 
-  #reportDropped(firstMs: number, lastMs: number): void {
-    const [first, last] = [firstMs, lastMs].map(formatTimeOfDay);
-    this.#reporter.reportSkew(
-      `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
-        "if that machine was suspended instead, run them by hand",
-    );
+  #rewind({ lastMs, rewoundFromMs = lastMs, doubtedMs = Infinity }: Position): Choice {
+    const { clock, schedule } = this.#parts;
+    // The periods that have begun during the wait still run, and so does the latest one that a probation has hidden.
+    const hiddenMs = clock.now() - Math.min(SETTLE_MS, schedule.periodMs);
+    const presentMs = Math.max(clock.startMs, Math.min(doubtedMs, hiddenMs));
+    const report =
+      `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock; ` +
+      "the job continues from the present, so periods may run again";
+    return { position: { ...this.#after(presentMs), rewoundFromMs: Math.max(rewoundFromMs, lastMs) }, report };
   }
 }
 

@@ -11,7 +11,7 @@
 
 import { isInQueue } from "../../commands.js";
 import type { Entry } from "../../entry.js";
-import { POLL_INTERVAL_MS, type JobClock } from "./clock.js";
+import type { JobClock } from "./clock.js";
 import type { JobCreation } from "./creation.js";
 import { codeOf } from "./reporter.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
@@ -21,6 +21,9 @@ import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
  * job.
  */
 export const CHECK_INTERVAL_MS = 10_000;
+/** The time between two polls. It is shorter while a clock is wrong, so that the job soon learns of its correction. */
+const POLL_INTERVAL_MS = 600_000;
+const DISPUTED_POLL_INTERVAL_MS = 60_000;
 const MAX_VOTERS = 64;
 const REPLY_WAIT_MS = 1500;
 /**
@@ -64,11 +67,6 @@ export class ClockPoll {
     this.#key = `${store.prefix}.poll`;
   }
 
-  /** Whether the last `update` found no other process. */
-  get isAlone(): boolean {
-    return this.#members.size <= 1;
-  }
-
   /** Makes the next `update` poll the other processes' clocks, even if the last poll is recent. */
   reset(): void {
     this.#listedAt = this.#polledAt = -Infinity;
@@ -93,7 +91,7 @@ export class ClockPoll {
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
 
-    const isPollDue = now - this.#polledAt >= POLL_INTERVAL_MS;
+    const isPollDue = now - this.#polledAt >= (this.#clock.isDisputed ? DISPUTED_POLL_INTERVAL_MS : POLL_INTERVAL_MS);
     const hasNewMember = members.some((key) => !this.#members.has(key));
     if (isPollDue || hasNewMember) {
       // The page may be filled with the keys of nested jobs ("a/b" under "a"). If it is cut off, assume another
@@ -125,23 +123,16 @@ export class ClockPoll {
       // After a slow poll or a suspend it is unknown from when the replies date.
       if (runtime.clock.now() - beganAt > MAX_POLL_MS || this.#clock.suspendedMs !== suspendedMs) continue;
 
+      if (replies.size === 0) return;
+
       // The replies are taken to date from the middle of the poll, which turns their times of day into offsets.
       const at = (beganAt + runtime.clock.now()) / 2;
-      this.#clock.decide(
-        [...replies.values()].map(({ steady, wall }) => ({ filtered: steady - at, wall: wall - at })),
-        lastMs,
-      );
-
-      const { offset, isConfirmed } = this.#clock.verdict;
-      const result = {
-        poll: pollId,
-        timeMs: Math.round(at + offset),
-        isConfirmed,
-        voters: [...replies.keys()],
-        ...this.#originFields(at),
-      };
-      if (replies.size > 0) await clerk.put(this.#key, JSON.stringify(result), options);
-      return;
+      const readings = [...replies.values()].map(({ steady, wall }) => ({ filtered: steady - at, wall: wall - at }));
+      // Only processes of releases up to 0.13.0 read `isConfirmed`.
+      const isConfirmed = this.#clock.decide(readings, lastMs);
+      const timeMs = Math.round(at + this.#clock.offset);
+      const result = { poll: pollId, timeMs, isConfirmed, voters: [...replies.keys()], ...this.#originFields(at) };
+      return clerk.put(this.#key, JSON.stringify(result), options);
     }
   }
 
@@ -211,12 +202,12 @@ export class ClockPoll {
    * Adopts the time that a poll chose, if this process's reply was counted. Only then does it know when the poll was.
    */
   #adoptResult(entry: Entry | null, pollId: string, timeMs: number): void {
-    const { isConfirmed, voters } = fieldsOf(entry);
+    const { voters } = fieldsOf(entry);
     const hasVoted = Array.isArray(voters) && voters.includes(this.#store.id);
     if (this.#replied?.pollId !== pollId || !hasVoted) return;
 
     this.#learnOrigin(entry, this.#replied.at);
-    this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
+    this.#clock.adopt(timeMs - this.#replied.at);
   }
 
   /** Returns the reply to a poll, with this process's clocks at the monotonic time `at`. */

@@ -10,7 +10,8 @@
 // A program may start a job with another schedule than the stored one:
 //
 // - After a change of `offsetMs`, the next run is the one nearest to its old time. If an hourly job last ran at 9:00,
-//   an offset of 10 minutes moves the next run to 10:10, and an offset of 50 minutes moves it to 9:50.
+//   an offset of 10 minutes moves the next run to 10:10, and an offset of 50 minutes moves it to 9:50. A job that has
+//   never run takes the first such time after its creation.
 // - A shorter period does not apply to the past. If a daily job becomes hourly at 9:30, it next runs at 10:00. If it
 //   had missed its daily run, it first catches up with a single run, for 9:00.
 
@@ -21,6 +22,20 @@ export interface Schedule {
   readonly periodMs: number;
   readonly offsetMs: number;
 }
+
+/** What `.schedule` records to repair the work of wrong clocks (planner.ts). All are times on the job's clock. */
+export interface ClockNotes {
+  /** When the job was created, by its creator's clock. A repair drops it. */
+  readonly originMs?: number | undefined;
+  /** When the job was created, by a later time that has not lasted yet. */
+  readonly createdMs?: number | undefined;
+  /** The last period that was done when the job went back to an earlier time. */
+  readonly rewoundFromMs?: number | undefined;
+  /** When a process began to wait for the time to last. */
+  readonly doubtedMs?: number | undefined;
+}
+
+export const NOTE_NAMES = ["originMs", "createdMs", "rewoundFromMs", "doubtedMs"] as const;
 
 export interface Progress {
   /** The version of `.last`, or 0 if the key is absent. */
@@ -34,19 +49,18 @@ export interface Progress {
    * `lastMs`.
    */
   readonly nextMs: number | undefined;
-  /**
-   * An estimate of when the job was really created. It is set only if a process saw its wall clock jump forward, which
-   * suggests that the job was created by a clock that was behind. planner.ts drops it once the processes agree on the
-   * time.
-   */
-  readonly createdMs?: number | undefined;
+  readonly notes: ClockNotes;
 }
 
-/** The record that `writeProgress` stores in `.schedule`. The fields mean the same as in `Progress`. */
-interface NewProgress extends Schedule {
+/** A job's progress without its schedule. The fields mean the same as in `Progress`. */
+export interface Position extends ClockNotes {
   readonly lastMs: number;
   readonly nextMs: number;
-  readonly createdMs?: number | undefined;
+}
+
+/** Whether a period has run since the job's creation. The period that contains the creation only counts as done. */
+export function hasRun(lastMs: number, { originMs = -Infinity }: ClockNotes): boolean {
+  return lastMs > originMs;
 }
 
 /** Returns the start of the period that contains `timeMs`. */
@@ -71,7 +85,7 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
   // The schedule has changed or is unknown. The next run must be over half a period after the last one. Otherwise an
   // hourly job that ran at 9:00, and now has an offset of 10 minutes, would run again at 9:10.
   const shorterPeriodMs = Math.min(periodMs, old?.periodMs ?? periodMs);
-  const first = after(lastMs + shorterPeriodMs / 2);
+  const first = after(hasRun(lastMs, stored.notes) ? lastMs + shorterPeriodMs / 2 : (stored.notes.originMs as number));
 
   if (old === undefined) {
     // The old schedule is unknown, because a client of an earlier release wrote `.last`. If that time is no start of a
@@ -94,26 +108,28 @@ export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSig
     clerk.entry(`${prefix}.schedule`, { signal }),
   ]);
   const lastMs = typeof last?.value === "string" && /^-?\d+$/.test(last.value) ? Number(last.value) : undefined;
-  const { periodMs, offsetMs, nextMs, createdMs, lastMs: repeatedLastMs } = fieldsOf(scheduleEntry);
+  const fields = fieldsOf(scheduleEntry);
+  const { periodMs, offsetMs, nextMs, lastMs: repeatedLastMs } = fields;
   const schedule = isTime(periodMs) && periodMs > 0 && isTime(offsetMs) ? { periodMs, offsetMs } : undefined;
   const version = last?.version ?? 0;
 
-  if (!isTime(lastMs)) return { version, lastMs: undefined, schedule: undefined, nextMs: undefined };
+  if (!isTime(lastMs)) return { version, lastMs: undefined, schedule: undefined, nextMs: undefined, notes: {} };
   if (repeatedLastMs === lastMs && isTime(nextMs)) {
-    return { version, lastMs, schedule, nextMs, createdMs: isTime(createdMs) ? createdMs : undefined };
+    const notes = NOTE_NAMES.filter((name) => isTime(fields[name])).map((name) => [name, fields[name]]);
+    return { version, lastMs, schedule, nextMs, notes: Object.fromEntries(notes) as ClockNotes };
   }
 
   // A client of an earlier release has written `.last` without `.schedule`. The stored schedule is taken to be still in
   // use if `lastMs` is the start of one of its periods.
   const isUnchanged = schedule !== undefined && periodStart(schedule, lastMs) === lastMs;
-  return { version, lastMs, schedule: isUnchanged ? schedule : undefined, nextMs: undefined };
+  return { version, lastMs, schedule: isUnchanged ? schedule : undefined, nextMs: undefined, notes: {} };
 }
 
 /** Stores the progress, unless `.last` has changed since it had this version. Returns its new version, or undefined. */
 export async function writeProgress(
   { clerk, prefix }: JobStore,
   version: number,
-  progress: NewProgress,
+  progress: Schedule & Position,
   signal: AbortSignal,
 ): Promise<number | undefined> {
   const write = async (...ops: TxnOp[]): Promise<number | undefined> => {

@@ -27,7 +27,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "job-runs-periods-before-its-creation",
     bug: "a job that was created by a clock that is behind catches up periods that never existed",
-    edits: [["kvraft/client/jobs/planner.ts", "pendingMs < correctedMs - TOLERANCE_MS", "false"]],
+    edits: [["kvraft/client/jobs/planner.ts", "position.nextMs < realMs", "false"]],
     scenario: "scheduled",
     sweep: 100,
   },

@@ -81,12 +81,6 @@ export const progressMutants: readonly Mutant[] = [
     scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {
-    name: "slow-clock-poll-counts-once",
-    bug: "a late job makes all its polls of other clocks, however long each one takes",
-    edits: [["kvraft/client/jobs/outage.ts", "this.#polls += Math.max(0,", "this.#polls += 0 * Math.max(0,"]],
-    scripts: ["test/kvraft/client/slow-commits.test.ts"],
-  },
-  {
     name: "slow-drop-times-out",
     bug: "a mover gives the drop of a leftover at most 8 s",
     edits: [

@@ -12,8 +12,9 @@ import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 
 /** The true time of day at the start of a run. */
 const START_MS = Date.UTC(2030, 0, 1);
-const OUTAGE_KEY = "every/job/.outage";
 const POLL_MS = 20;
+/** After a wrong clock, a job may pause for this long, until the right time has lasted. */
+export const MAX_DOUBT_MS = 135_000;
 /** A period that is further than this from the job's lifetime can only come from a wrong clock. */
 const TOLERANCE_MS = 60_000;
 
@@ -71,12 +72,14 @@ export class JobLoad implements ScaleLoad {
   async finish(): Promise<void> {
     const untilMs = this.#trueMs + 6 * this.#plan.periodMs;
     this.#missing = "the job has not run a new period";
-    while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) await this.#all.clock.sleep(POLL_MS);
+    const doubtEndsMs = this.#trueMs + (this.#plan.clockErrors.length > 0 ? MAX_DOUBT_MS : 0);
+    while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) {
+      if (this.#trueMs < doubtEndsMs) this.#all.onProgress();
+      await this.#all.clock.sleep(POLL_MS);
+    }
     this.#all.onProgress();
     this.#missing = "the job has not closed";
     await Promise.all(this.#jobs.map((job) => job.close()));
-    // After an outage the job leaves a note, which takes ten minutes to expire.
-    if (this.#all.modelOf(OUTAGE_KEY).store.items.has(OUTAGE_KEY)) await this.#processes[0]?.clerk.delete(OUTAGE_KEY);
     this.#missing = null;
   }
 

@@ -76,6 +76,17 @@ function expectOnTime(s: Scene): void {
   expect(s.runs.filter(({ dueMs, atMs }) => Math.abs(atMs - dueMs) > 3000)).toEqual([]);
 }
 
+/** Lets the two minutes pass for which a job doubts a new time. */
+const settle = (s: Scene): Promise<void> => s.pass(7);
+
+/** Expects that the job has run every period since START once, and none early. */
+function expectCaughtUp(s: Scene): void {
+  expect(s.periods).toEqual(range(1, Math.floor((s.now() - START) / PERIOD)));
+  expect(s.runs.filter(({ dueMs, atMs }) => dueMs > atMs + 3000)).toEqual([]);
+}
+
+const range = (first: number, last: number): number[] => Array.from({ length: last - first + 1 }, (_, i) => first + i);
+
 const JUST_BOOTED_MS = 5000;
 
 const sceneAt = (uptimeMs: number | undefined, tell: (scene: Scene) => Promise<void>): Promise<void> =>
@@ -95,87 +106,38 @@ async function scene(tell: (scene: Scene) => Promise<void>): Promise<void> {
 describe("if the clock is set after the boot", () => {
   const BEHIND_MS = 14 * HOUR;
   const booted = (tell: (scene: Scene) => Promise<void>) => sceneAt(JUST_BOOTED_MS, tell);
-  const days = (s: Scene): number[] => s.runs.map(({ dueMs }) => (dueMs - START) / DAY);
 
-  /** Starts the processes of a daily job, and sets their clocks after `afterMs`. */
-  async function setClocks(s: Scene, count: number, afterMs: number): Promise<void> {
-    s.skippedMs = DAY - HOUR;
-    const processes: Process[] = [];
-    for (let i = 0; i < count; i++) processes.push(await s.join(-BEHIND_MS, {}, DAY));
-    await s.runtime.clock.sleep(afterMs);
-    for (const each of processes) each.wrongMs = 0;
-    await s.runtime.clock.sleep(2 * HOUR);
-  }
-
-  test.each([
-    [1, 3000],
-    [1, 300_000],
-    [2, 3000],
-    [3, 60_000],
-  ])("a daily job of %d processes runs on time after a correction at %d ms", (count, afterMs) =>
+  test.each([1, 2, 3])("a daily job of %d processes runs on time", (count) =>
     booted(async (s) => {
-      await setClocks(s, count, afterMs);
+      s.skippedMs = DAY - 20 * PERIOD;
+      const processes: Process[] = [];
+      for (let i = 0; i < count; i++) processes.push(await s.join(-BEHIND_MS, {}, DAY));
+      for (const each of processes) each.wrongMs = 0;
+      await s.pass(21);
       expect(s.runs).toEqual([{ dueMs: START + DAY, atMs: expect.closeTo(START + DAY, -3) }]);
-      expect(s.reports[0]).toContain("jumped 14 hours forward soon after the boot, and the job follows it");
+      expect(s.reports[0]).toContain("jumped 14 hours forward, which the job ignores for 2 minutes");
     }),
   );
 
-  test.each([undefined, HOUR])(
-    "with an uptime of %s ms, a jump is ignored, and the warning says how long",
-    (uptimeMs) =>
-      sceneAt(uptimeMs, async (s) => {
-        await setClocks(s, 1, 3000);
-        expect(days(s)).toEqual([]);
-        expect(s.reports).toEqual([expect.stringContaining("for up to 14 hours, or until its processes restart")]);
-      }),
-  );
+  test("a daily job that was created just ahead of its first period still runs that period", () =>
+    booted(async (s) => {
+      s.skippedMs = DAY - 20 * PERIOD;
+      (await s.join(3 * HOUR, {}, DAY)).wrongMs = 0;
+      await s.pass(21);
+      expect(s.runs).toEqual([{ dueMs: START + DAY, atMs: expect.closeTo(START + DAY, -3) }]);
+    }));
 
   test.each([
-    [PERIOD, false],
-    [HOUR, false],
-    [HOUR, true],
-    [DAY, false],
-  ])(
-    "an older job of %d ms makes up the same periods as after a restart (skipMissed: %s)",
-    async (periodMs, skipMissed) => {
-      const outcomes: number[][] = [];
-      for (const restarts of [false, true]) {
-        await booted(async (s) => {
-          await (await s.join(0, {}, periodMs)).job.close();
-          const downMs = 200.5 * periodMs;
-          s.skippedMs = downMs;
-          const first = await s.join(-downMs, { skipMissed }, periodMs);
-          first.wrongMs = 0;
-          if (restarts) await first.job.close();
-          await (restarts ? s.join(0, { skipMissed }, periodMs) : s.runtime.clock.sleep(1000));
-          await s.runtime.clock.sleep(42_000);
-          outcomes.push(s.runs.map(({ dueMs }) => (dueMs - START) / periodMs));
-        });
-      }
-      expect(outcomes[0]).toContain(200);
-      expect(outcomes[0]).toEqual(outcomes[1]);
-    },
-  );
-
-  test.each([3000, 12_000])(
-    "a correction %d ms into the wait after an outage is followed as by a restart",
-    async (afterMs) => {
-      const outcomes: number[][] = [];
-      for (const restarts of [false, true]) {
-        await booted(async (s) => {
-          await (await s.join(0, {}, HOUR)).job.close();
-          s.skippedMs = 400.5 * HOUR;
-          const first = await s.join(-200 * HOUR, { skipMissed: true }, HOUR);
-          await s.runtime.clock.sleep(afterMs);
-          first.wrongMs = 0;
-          if (restarts) await first.job.close();
-          if (restarts) await s.join(0, { skipMissed: true }, HOUR);
-          await s.runtime.clock.sleep(120_000);
-          outcomes.push(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR));
-        });
-      }
-      expect(outcomes).toEqual([[400], [400]]);
-    },
+    [false, range(1, 200)],
+    [true, [200]],
+  ])("an older job makes up its downtime (skipMissed: %s)", (skipMissed, expected) =>
+    booted(async (s) => {
+      await (await s.join(0, {}, HOUR)).job.close();
+      s.skippedMs = 200.5 * HOUR;
+      (await s.join(-100 * HOUR, { skipMissed }, HOUR)).wrongMs = 0;
+      await settle(s);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR)).toEqual(expected);
+    }),
   );
 
   test("the real runtime knows the time since the boot", () => {
@@ -184,27 +146,6 @@ describe("if the clock is set after the boot", () => {
     expect(uptimeMs).toBeGreaterThanOrEqual(beforeMs);
     expect(uptimeMs).toBeLessThanOrEqual(uptime() * 1000);
   });
-
-  test.each([BEHIND_MS, 30 * DAY, START])("a job created %d ms behind makes up no earlier period", (behindMs) =>
-    booted(async (s) => {
-      const first = await s.join(-behindMs);
-      first.wrongMs = 0;
-      await s.pass(4.2);
-      expect(s.periods).toEqual([1, 2, 3, 4]);
-      expect(s.reports.filter((report) => report.includes("will not run"))).toHaveLength(1);
-    }),
-  );
-
-  test("nor do the processes that take over while the creator waits for them", () =>
-    booted(async (s) => {
-      const first = await s.join(-30 * DAY);
-      first.wrongMs = 0;
-      await s.pass(0.7);
-      await first.job.close();
-      for (let i = 0; i < 2; i++) await s.join();
-      await s.pass(2.5);
-      expect(s.periods).toEqual([1, 2, 3]);
-    }));
 
   test("a wrong step that is undone during the wait for other processes runs no period early", () =>
     booted(async (s) => {
@@ -222,12 +163,12 @@ describe("if the clock is set after the boot", () => {
     booted(async (s) => {
       const first = await s.join(-30 * DAY);
       for (const wrongMs of [-BEHIND_MS, 0]) {
-        await s.pass(1.1);
         first.wrongMs = wrongMs;
+        await settle(s);
       }
-      await s.pass(3);
-      expect(s.periods.slice(-3)).toEqual([3, 4, 5]);
-      expect(s.periods.length).toBeLessThan(10);
+      expect(s.periods.slice(-14)).toEqual(range(1, 14));
+      // Each of the three clocks has run only the periods since the creation.
+      expect(s.periods.length).toBeLessThanOrEqual(7 + 14 + 14);
     }));
 
   test("a majority still outvotes a process whose new time is wrong", () =>
@@ -291,16 +232,12 @@ describe("a suspend that the runtime reports", () => {
     }),
   );
 
-  test("does not hide that a clock which was ahead chose the first period", () =>
+  test("does not make a long downtime of a job that has never run incredible", () =>
     scene(async (s) => {
-      await s.join(3 * PERIOD, keepsLock);
-      s.suspendedMs += 4 * PERIOD;
-      await s.pass(0.75);
-      for (let i = 0; i < 2; i++) await s.join(0, keepsLock);
-      await s.pass(1.75);
-      // The creator's clock has reached period 8 when the majority forms, in period 5.
-      expect(s.periods).toEqual([4, 5, 6, 7, 8, 6]);
-      expect(s.reports).toEqual(expect.not.arrayContaining([expect.stringContaining("its last run is recorded")]));
+      await s.join(0, { ttlMs: DAY });
+      s.suspendedMs += 600 * PERIOD;
+      await settle(s);
+      expectCaughtUp(s);
     }));
 
   test("casts no doubt on a first period that was chosen after it", () =>
@@ -359,8 +296,8 @@ describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by
   test("is outvoted although it has created the job", () =>
     scene(async (s) => {
       for (const each of [wrongMs, 0, 0]) await s.join(each);
-      await s.pass(3.2);
-      expectOnTime(s);
+      await s.pass(8.2);
+      expectCaughtUp(s);
     }));
 
   test("follows the correction of a clock that was wrong from the start", () =>
@@ -368,8 +305,8 @@ describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by
       const first = await s.join(wrongMs);
       await s.join();
       first.wrongMs = 0;
-      await s.pass(3.2);
-      expectOnTime(s);
+      await s.pass(8.2);
+      expectCaughtUp(s);
     }));
 });
 
@@ -382,8 +319,8 @@ describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms
       const { entries } = await s.clerk.list("every/job/", { after: "every/job//" });
       await s.clerk.delete(entries.sort((one, other) => one.created - other.created)[0]!.key);
       first.wrongMs = 0;
-      await s.pass(3.2);
-      expectOnTime(s);
+      await s.pass(8.2);
+      expectCaughtUp(s);
     }),
   );
 
@@ -397,9 +334,9 @@ describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms
       await s.pass(0.01);
       await s.join();
       await s.join();
-      await s.pass(2.6);
+      await s.pass(8.6);
       // One period passes by the creator's time before the majority forms.
-      expect(s.periods).toEqual([1 - behindMs / PERIOD, 1, 2, 3]);
+      expect(s.periods).toEqual([1 - behindMs / PERIOD, ...range(1, 9)]);
     }));
 });
 
@@ -410,8 +347,8 @@ describe("a job whose creator sees its wall clock jump forward", () => {
       await s.pass(2.5);
       s.skippedMs = 10 * PERIOD;
       await s.join();
-      await s.pass(1);
-      expect(s.periods).toEqual([1, 2, 11, 12, 13]);
+      await settle(s);
+      expect(s.periods).toEqual([1, 2, ...range(11, 19)]);
       expect(s.reports.join()).toContain("from 2026-06-01T00:01:00.000Z to 2026-06-01T00:03:20.000Z will not run");
     }));
 
@@ -431,11 +368,11 @@ describe("a job whose creator sees its wall clock jump forward", () => {
       first.wrongMs = 0;
       await s.pass(2.2);
       await first.job.close();
-      // Unless it has just booted, the creator has ignored the jump, and has run periods by its old clock.
-      if (s.uptimeMs === undefined) s.runs.length = 0;
+      // The creator has ignored the jump so far, and has run periods by its old clock.
+      s.runs.length = 0;
       for (let i = 0; i < 3; i++) await s.join(0, {}, periodMs);
-      await s.pass(1);
-      expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2, 3] : []);
+      await settle(s);
+      expect(s.periods).toEqual(periodMs === PERIOD ? range(1, 9) : []);
       expect(s.reports.filter((report) => report.includes("will not run"))).toHaveLength(1);
     }),
   );
@@ -489,15 +426,35 @@ describe("a job", () => {
       s.skippedMs = 200 * PERIOD;
       await s.join();
       await s.join();
-      await s.pass(2.2);
-      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(Array.from({ length: 202 }, (_, i) => i + 1));
+      await s.pass(6);
+      expect(s.runs).toEqual([]);
+      await s.pass(1.2);
+      expectCaughtUp(s);
     }));
+
+  test.each([
+    [0, 499, 1],
+    [0, 502, 502],
+    [9, 990, 10],
+    [9, 1200, 1209],
+  ])("that has run %d times, and seems to have missed %d periods, goes on with period %d", (runs, missed, first) =>
+    scene(async (s) => {
+      const { job } = await s.join();
+      await s.pass(runs);
+      await job.close();
+      s.skippedMs = missed * PERIOD;
+      await s.join();
+      await settle(s);
+      expect(s.periods.slice(runs)).toEqual(range(first, runs + missed + 7));
+      expect(s.reports).toEqual(first > runs + 1 ? [expect.stringContaining("will not run")] : []);
+    }),
+  );
 
   test.each([1000, 8000])("catches up after a long outage although its only worker is replaced every %d ms", (lifeMs) =>
     scene(async (s) => {
       await (await s.join()).job.close();
       s.skippedMs = 200 * PERIOD;
-      for (let passedMs = 0; passedMs < 32_000; passedMs += lifeMs) {
+      for (let passedMs = 0; passedMs < 144_000; passedMs += lifeMs) {
         const { job } = await s.join();
         await s.runtime.clock.sleep(lifeMs - 1000);
         await job.close();
@@ -515,20 +472,23 @@ describe("a job", () => {
         await s.runtime.clock.sleep(15_000);
         await job.close();
       }
-      expect(s.runs).toEqual([]);
+      // The periods that the earlier worker has doubted are real, and so are those of the next two minutes.
+      expect(s.periods).toEqual(range(1, 206));
     }));
 
-  test("keeps its pace if its only process restarts with a clock that is behind", () =>
+  test("makes up its downtime, and nothing older, after two restarts with a clock that is behind", () =>
     scene(async (s) => {
       const first = await s.join();
       await s.pass(1.2);
       await first.job.close();
-      const second = await s.join(-30 * DAY);
-      await s.pass(2);
-      second.wrongMs = 0;
-      await s.pass(2);
-      expectOnTime(s);
-      expect(s.reports[0]).toMatch(/30 days ahead of this machine's clock/);
+      for (const wrongMs of [-HOUR, -2 * HOUR, 0]) {
+        const { job } = await s.join(wrongMs);
+        await settle(s);
+        await job.close();
+      }
+      expect(s.periods.filter((period) => period > 0)).toEqual(range(1, 22));
+      expect(s.periods.filter((period) => period <= 0).length).toBeLessThanOrEqual(2 * 7);
+      expect(s.reports[0]).toMatch(/minutes ahead of this machine's clock/);
     }));
 
   test("waits for other processes before it believes in a long outage", () =>
@@ -542,9 +502,10 @@ describe("a job", () => {
   test("accepts a jump that lasts", () =>
     scene(async (s) => {
       await s.join();
+      await s.pass(4);
       s.skippedMs = 3 * PERIOD;
-      await s.pass(5.2);
-      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+      await s.pass(7.2);
+      expectCaughtUp(s);
     }));
 
   test("warns of a jump if it has no onError", () =>
@@ -560,8 +521,8 @@ describe("a job", () => {
     scene(async (s) => {
       await s.clerk.put(LAST, String(START + 30 * DAY));
       await s.join();
-      await s.pass(2.2);
-      expectOnTime(s);
+      await s.pass(8.2);
+      expectCaughtUp(s);
       expect(s.reports).toHaveLength(1);
     }));
 
@@ -609,7 +570,7 @@ describe("a changed schedule", () => {
     ["a shorter period than an unknown one", undefined, 0.5, [1, 0], 100.5, 100],
   ])("continues correctly with %s", (_, old, last, now, changedAt, expected) => {
     const scheduleOf = ([period, offset]: number[]) => ({ periodMs: period! * HOUR, offsetMs: offset! * HOUR });
-    const stored = { version: 1, lastMs: last * HOUR, schedule: old && scheduleOf(old), nextMs: undefined };
+    const stored = { version: 1, lastMs: last * HOUR, schedule: old && scheduleOf(old), nextMs: undefined, notes: {} };
     expect(nextPeriod(scheduleOf(now), last * HOUR, stored, changedAt * HOUR) / HOUR).toBe(expected);
   });
 
@@ -620,9 +581,25 @@ describe("a changed schedule", () => {
       await (await s.join(0, {}, HOUR)).job.close();
       s.skippedMs = 12 * HOUR;
       await s.join(0, {}, HOUR);
-      await s.pass(0.3);
+      await settle(s);
       expect(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR)).toEqual([11, 12]);
     }));
+
+  test.each([
+    ["has never run", 0, [11]],
+    ["has run eleven hours ago", DAY, [24]],
+  ])("moves a daily job that %s to a minute from now", (_, ageMs, hours) =>
+    scene(async (s) => {
+      const first = await s.join(0, { ttlMs: 2 * DAY }, DAY);
+      s.suspendedMs = ageMs;
+      await s.pass(1);
+      await first.job.close();
+      s.skippedMs = 11 * HOUR - 4 * PERIOD;
+      await s.join(0, { offsetMs: 11 * HOUR }, DAY);
+      await s.pass(4);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR)).toEqual(hours);
+    }),
+  );
 });
 
 describe("closing a job", () => {
