@@ -15,7 +15,7 @@ export class ValueTooLargeError extends KvraftError {
 
 /**
  * The store has reached its limit of bytes or keys, so nothing was written. Code `STORE_FULL`. Reads, deletes and
- * writes that do not grow a value still work.
+ * writes that do not grow a value still work. So do locks, leases and periodic jobs, until they have used up a reserve.
  */
 export class StoreFullError extends KvraftError {
   static override kvraftName = "StoreFullError";

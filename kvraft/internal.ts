@@ -36,6 +36,7 @@ export {
   TransactionResultAt,
 } from "./commands.js";
 export { isQuery, isWriteOp } from "./command-checks.js";
+export { reserveShareOf, ReserveShare } from "./server/reserve-shares.js";
 export { addsData, isCommandFor, isShardKind, minClusterVersion, setsTtl, touchedByWrite } from "./command-table.js";
 export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
 export { RecalledError, show as showKey } from "./errors.js";

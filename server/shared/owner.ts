@@ -165,7 +165,9 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
 function keepLimits(server: KVServer): void {
   const { proposer } = server[HANDLERS];
   const defaults = proposer.limits;
-  proposer.limitPolicy = () => (server.limits.valueBytes === Infinity ? defaults : server.limits);
+  // The limits are read once, because this leader raises those in the log whenever it uses the reserve.
+  let kept: typeof defaults | undefined;
+  proposer.limitPolicy = () => (kept ??= server.limits.valueBytes === Infinity ? defaults : server.limits);
 }
 
 /**

@@ -7,17 +7,21 @@
 // - A *settings entry*, which records the size limits of the state, and the *log time*. The log time is a clock that
 //   all replicas read from the log, so that they agree on which sessions are idle.
 //
+// In a full state, two more settings entries surround each command that may use the reserve (reserve.ts).
+//
 // A proposal can meet two kinds of backpressure:
 // - Too many proposed bytes are not applied yet. `Rsm.submit` then rejects, and the proposal waits for `Rsm.drained`.
 // - The log has reached its size bound (compaction.ts). The commands of clients then wait at a queue, the *gate*.
 
 import { Internal, type Clock } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
+import { sizeOf } from "../../storage/index.js";
 import { firstResults } from "../results.js";
-import { EntryKind, type Entry } from "../entries.js";
+import { BundleEntryAt, EntryKind, type Batch, type Entry } from "../entries.js";
 import { OverloadedError } from "../errors.js";
 import { Status, type Reply } from "../messages.js";
 import { replyToError } from "./refusals.js";
+import { Reserve, type ReserveOptions } from "./reserve.js";
 import type { Rsm } from "./rsm.js";
 import type { Sessions, Results } from "./sessions.js";
 import { encodeLimits, type StateLimits } from "../state-machine.js";
@@ -53,6 +57,9 @@ export class Proposer<C, R> {
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #log: ReplicatedLog;
   readonly #options: ProposerOptions<C, R>;
+  #reserve: Reserve<C> | undefined;
+  /** With Paxos, this is set until the entry that lowers the limits after a use of the reserve has its outcome. */
+  #lowering: Promise<void> | undefined;
   /** The term, the cluster version and the local time at which this server proposed its last settings entry. */
   #settingsTerm = 0;
   #settingsVersion = 0;
@@ -69,6 +76,11 @@ export class Proposer<C, R> {
     this.#options = options;
     this.#rsm = options.rsm;
     this.#log = options.rsm.log;
+  }
+
+  /** Lets some commands exceed the size limits by a reserve. */
+  keepReserve(options: ReserveOptions<C>): void {
+    this.#reserve = new Reserve(options);
   }
 
   /**
@@ -105,6 +117,7 @@ export class Proposer<C, R> {
     const rsm = this.#rsm;
     if (this.refuseUnlessLeader() !== null || !rsm[Internal.gate].isOpen) return null;
     if (this.#options.state.rules < FIRST_RULES || this.#mustCatchUp) return null;
+    if (this.#lowering !== undefined || this.#needsReserve(entry)) return null;
     this.#refreshSettings(/* hasWaited */ false);
 
     // `submit` reports a refusal only through its promise, which is too late here. But it appends synchronously, so it
@@ -140,13 +153,20 @@ export class Proposer<C, R> {
       // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
       return upgrader.begin().then(() => this.#submit(entry, hasWaited));
     }
-    if (this.#mustCatchUp) return this.#catchUp().then(() => this.#submit(entry, hasWaited));
+    const needsReserve = this.#needsReserve(entry);
+    const wait = this.#mustCatchUp || (needsReserve && !this.#isCaughtUp) ? this.#catchUp() : this.#lowering;
+    if (wait !== undefined) return wait.then(() => this.#submit(entry, hasWaited));
+
     this.#refreshSettings(hasWaited);
-    return this.#rsm.submit(entry);
+    return needsReserve ? this.#submitWithReserve(entry) : this.#rsm.submit(entry);
+  }
+
+  get #isCaughtUp(): boolean {
+    return this.#log.getState().term === this.#caughtUpTerm;
   }
 
   get #mustCatchUp(): boolean {
-    return this.limitPolicy !== undefined && this.#log.getState().term !== this.#caughtUpTerm;
+    return this.limitPolicy !== undefined && !this.#isCaughtUp;
   }
 
   #refreshSettings(hasWaited: boolean): void {
@@ -157,6 +177,41 @@ export class Proposer<C, R> {
     // have no field for that (`limitsUnder`).
     const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
     if (term !== this.#settingsTerm || hasNewLimits || isLogTimeStale) this.#submitSettings().catch(() => {});
+  }
+
+  // ---- the reserve --------------------------------------------------------------------------------------------------
+
+  /** Whether the entry has a command that may use the reserve, and the state may be full when it is applied. */
+  #needsReserve(entry: Entry<C>): boolean {
+    if (this.#reserve?.isWantedBy(entry) !== true) return false;
+    // A new leader does not know the state's size yet, so it assumes the worst.
+    const { limits } = this.#options;
+    if (!this.#isCaughtUp) return Math.min(limits.stateBytes, limits.keys, limits.heapBytes ?? Infinity) < Infinity;
+    return this.#reserve.mayBeNeeded(this.limits, this.#rsm.pending.bytes + sizeOf(entry));
+  }
+
+  /** Submits the first commands of a batch, between raised and ordinary limits if they may use the reserve. */
+  #submitWithReserve(entry: Entry<C>): Promise<Results> {
+    const rsm = this.#rsm;
+    // If no batch of a bundle has results, each one is proposed again alone (proposal-batcher.ts).
+    if (entry[0] === EntryKind.bundle) return Promise.resolve(entry[BundleEntryAt.batches].map(() => []));
+
+    const reserve = this.#reserve as Reserve<C>;
+    const { part, share } = reserve.firstPartOf(entry as Batch<C>);
+    if (share === 0) return rsm.submit(part);
+
+    // Backpressure may refuse the first of the three entries, but must not separate them.
+    const { limits } = this;
+    const pendingBefore = rsm.pending.entries;
+    const raising = rsm.submit(this.#settingsEntry(reserve.raise(limits, share, this.#log.getState().term)));
+    if (rsm.pending.entries <= pendingBefore) return raising;
+    raising.catch(() => {});
+    const applied = rsm[Internal.submitOwn](part);
+    const lowering = rsm[Internal.submitOwn](this.#settingsEntry(limits)).catch(() => {});
+
+    // With Paxos, a later entry can be chosen even if an earlier one is not, and would then find the limits raised.
+    if (this.#log.service.name !== "Raft") this.#lowering = lowering.then(() => (this.#lowering = undefined));
+    return applied;
   }
 
   // ---- the settings entry: size limits and log time -----------------------------------------------------------------
@@ -176,7 +231,7 @@ export class Proposer<C, R> {
     // wait, this method must submit an entry even if the limits are already in force, or the others would wait forever.
     let mustWakeNext = false;
     for (;;) {
-      if (this.#log.getState().term !== this.#caughtUpTerm) await this.#catchUp();
+      if (!this.#isCaughtUp) await this.#catchUp();
       if (!mustWakeNext && textOf(this.limits) === textOf(this.#options.state.limits)) return;
 
       try {
@@ -208,10 +263,19 @@ export class Proposer<C, R> {
 
   #submitSettings(): Promise<Results> {
     const { clock, state } = this.#options;
-    this.#settingsTerm = this.#log.getState().term;
+    const { term } = this.#log.getState();
+    const isFirstOfTerm = term !== this.#settingsTerm;
+    this.#settingsTerm = term;
     this.#settingsVersion = state.clusterVersion;
     this.#settingsAtMs = clock.now();
-    return this.#rsm.submit([EntryKind.settings, Math.floor(this.logTime()), ...encodeLimits(this.limits)]);
+
+    // An earlier leader may have left the limits raised, so backpressure must not drop the first entry of a term.
+    const entry = this.#settingsEntry(this.limits);
+    return isFirstOfTerm ? this.#rsm[Internal.submitOwn](entry) : this.#rsm.submit(entry);
+  }
+
+  #settingsEntry(limits: StateLimits): Entry<C> {
+    return [EntryKind.settings, Math.floor(this.logTime()), ...encodeLimits(limits)];
   }
 
   /**

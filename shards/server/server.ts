@@ -5,9 +5,10 @@ import { checkOptions, ignoreExpected, Internal, type TimerHandle } from "../../
 import type { Service } from "../../labrpc/internal.js";
 import { HANDLERS, SINCE } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
-import type { KVServerOptions, KVServerStatus } from "../../kvraft/internal.js";
+import type { KVServerOptions, KVServerStatus, WriteOp } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
-import { isShardCommand, isShardQuery, MAP_SHARD, type GroupReport, type ShardReport } from "../protocol.js";
+import { isShardCommand, isShardQuery, MAP_SHARD, RoutedAt, ShardKind } from "../protocol.js";
+import type { GroupReport, ShardReport } from "../protocol.js";
 import { sizesOf } from "../sizes.js";
 import type { DiskClaims } from "./disk-claims.js";
 import { GroupStore } from "./group-store.js";
@@ -54,6 +55,7 @@ export class ShardServer extends KVServerBase {
     super(options, group, {
       isCommand: isShardCommand,
       isQuery: isShardQuery,
+      writeIn: (command) => (command[0] === ShardKind.routed ? command[RoutedAt.inner] : command) as WriteOp,
       // A guard authorizes calls. `plain` is the user's guard for the unsharded store. Extend it to routed calls.
       guard: (plain) => (options.guard === undefined ? plain : withShards(plain, options.guard, group, hasCaughtUp)),
     });

@@ -120,9 +120,10 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     expect((await clerk.list("a/", LIMIT)).entries.map(({ key }) => key)).toEqual(["a/1"]);
     expect(await first(clerk.watch("a/", { from: 1 }))).toMatchObject({ changes: [{ entry: { key: "a/1" } }] });
     for (const prefix of ["", "a", "b/"]) {
-      await expect(clerk.list(prefix, { ...LIMIT, after: "a/" })).rejects.toMatchObject(DENIED);
+      const from = prefix === "b/" ? prefix : "a/";
+      await expect(clerk.list(prefix, { ...LIMIT, after: from })).rejects.toMatchObject(DENIED);
       await expect(first(clerk.watch(prefix, { from: 1 }))).rejects.toMatchObject(DENIED);
-      await expect(clerk.deleteRange(prefix, { ...LIMIT, from: "a/", before: "a0" })).rejects.toMatchObject(DENIED);
+      await expect(clerk.deleteRange(prefix, { ...LIMIT, from, before: `${from}z` })).rejects.toMatchObject(DENIED);
     }
     expect((await owner.clerk.list("", LIMIT)).entries).toHaveLength(3);
   });
@@ -180,9 +181,9 @@ test("leases without keys count towards the size of the store", async () => {
   onTestFinished(() => end.close());
   const client = new Client<WriteOp, WriteResult>({ name: "KVServer", servers: [groupEnd(end, "kv")], runtime });
   const grants = await Promise.all(
-    Array.from({ length: 200 }, (_, i) => client.submit([OpKind.grant, i + 1, 60_000], LIMIT)),
+    Array.from({ length: 300 }, (_, i) => client.submit([OpKind.grant, i + 1, 60_000], LIMIT)),
   );
   const granted = grants.filter((result) => result === 1).length;
-  // Each counts as 400 bytes.
-  expect(granted).toBe(50);
+  // Each counts as 400 bytes, and leases may use 64 KiB of the reserve.
+  expect(granted).toBe(Math.floor((20_000 + 65_536) / 400));
 });

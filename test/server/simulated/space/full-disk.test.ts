@@ -26,6 +26,32 @@ test("a node frees its own log, also after another program has filled the disk a
     { nodes: 1 },
   ));
 
+test.each([1, 3])("on %i full disks, a job runs for longer than its log would fit, and then empties them", (nodes) =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      await net.startAll();
+      const { clerk } = net.connect();
+      await putUntilRefused(clerk);
+      await expect(clerk.elect("large", VALUE)).rejects.toMatchObject({ code: "DISK_FULL" });
+      await expect(clerk.lease()).rejects.toMatchObject({ code: "DISK_FULL" });
+      await (await clerk.lock("door")).release();
+
+      // Each run logs the job's name three times.
+      const name = "n".repeat(500);
+      let runs = 0;
+      await new Promise((resolve, onError) => {
+        const count = () => void (++runs * 3 * name.length > CAPACITY && resolve(job.close()));
+        const job = clerk.every(name, 10, count, { onError, skipMissed: true });
+      });
+      await clerk.deleteRange("big/");
+      await untilAll(net, "ok");
+      expect(net.failures).toEqual([]);
+    },
+    { nodes },
+  ),
+);
+
 test.each([1, 3])("on %i full disks, writes fail at once, and resume after deletes", (nodes) => {
   const { errors, logger } = listener();
   return withNodes(
