@@ -23,7 +23,7 @@ import type { Coverage } from "./coverage/coverage.js";
 import { generatePlan } from "./plan/generate.js";
 import { engineOf } from "./cluster/engine.js";
 import { hideLeader } from "./cluster/hidden-leader.js";
-import { MAX_DOUBT_MS } from "./workload/job-load.js";
+import { jobPauseMs } from "./workload/job-load.js";
 import { Load } from "./workload/load.js";
 import { runSteadyLoad } from "./workload/steady-load.js";
 import { Nemesis } from "./cluster/nemesis.js";
@@ -126,12 +126,12 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
  * Returns the simulated time after which a run counts as hung. It is only a backstop, so it is generous: the waits
  * after the chaos phase have their own, tighter bounds.
  */
-function timeLimitOf({ chaosMs, clocks, jobLoad, limits, members, slow }: Plan): number {
+function timeLimitOf(plan: Plan): number {
+  const { chaosMs, clocks, limits, members, slow } = plan;
   const afterChaosMs = 3 * limits.livenessMs;
   const memberChangesMs = members === undefined ? 0 : limits.livenessMs + CLIENT_WAITS_MS;
   const clockChecksMs = (clocks?.checks.length ?? 0) * CLOCK_CHECK_MS;
-  const jobMs = jobLoad === undefined ? 0 : MAX_DOUBT_MS;
-  const limitMs = chaosMs + afterChaosMs + memberChangesMs + clockChecksMs + jobMs;
+  const limitMs = chaosMs + afterChaosMs + memberChangesMs + clockChecksMs + jobPauseMs(plan);
   return slow === undefined ? limitMs : limitMs + SLOW_LIMIT_MS;
 }
 
@@ -225,6 +225,7 @@ class Run {
     const updateCuts = plan.hidesLeader === true ? hideLeader(sim) : undefined;
     const cancelLivenessTimer = sim.boundLiveness((phrase) => this.#reportStall(sim, load, phrase), {
       oldestCallAtMs: () => load.oldestCallAtMs,
+      extraMs: jobPauseMs(plan),
     });
     await working;
     // These are the operations that a user has started by hand.

@@ -13,6 +13,7 @@ import type { GroupPlan, Plan } from "../plan/plan.js";
 import { hasFurtherClients, scaleClientCount } from "../plan/scale.js";
 import { valueOf } from "../values.js";
 import { Coordination, type Models } from "../workload/coordination.js";
+import { jobPauseMs } from "../workload/job-load.js";
 import { Load } from "../workload/load.js";
 import { runSteadyLoad } from "../workload/steady-load.js";
 import { MoverProcess } from "./mover.js";
@@ -94,8 +95,9 @@ export class ShardedRun {
     store.heal();
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
-    const endBound = store.home.boundLiveness((late) =>
-      this.#tooLate(store, load, late, operator.missing ?? coordination?.missing),
+    const endBound = store.home.boundLiveness(
+      (late) => this.#tooLate(store, load, late, operator.missing ?? coordination?.missing),
+      { extraMs: jobPauseMs(this.#plan) },
     );
     await working;
     for (const mover of movers) mover.stop();

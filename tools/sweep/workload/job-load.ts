@@ -14,9 +14,14 @@ import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 const START_MS = Date.UTC(2030, 0, 1);
 const POLL_MS = 20;
 /** After a wrong clock, a job may pause for this long, until the right time has lasted. */
-export const MAX_DOUBT_MS = 135_000;
+const MAX_DOUBT_MS = 135_000;
 /** A period that is further than this from the job's lifetime can only come from a wrong clock. */
 const TOLERANCE_MS = 60_000;
+
+/** Returns the time that a plan's job adds to the liveness bound. */
+export function jobPauseMs({ jobLoad }: { readonly jobLoad?: JobPlan | undefined }): number {
+  return jobLoad !== undefined && jobLoad.clockErrors.length > 0 ? MAX_DOUBT_MS : 0;
+}
 
 export class JobLoad implements ScaleLoad {
   readonly #all: WorkloadContext;
@@ -72,11 +77,7 @@ export class JobLoad implements ScaleLoad {
   async finish(): Promise<void> {
     const untilMs = this.#trueMs + 6 * this.#plan.periodMs;
     this.#missing = "the job has not run a new period";
-    const doubtEndsMs = this.#trueMs + (this.#plan.clockErrors.length > 0 ? MAX_DOUBT_MS : 0);
-    while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) {
-      if (this.#trueMs < doubtEndsMs) this.#all.onProgress();
-      await this.#all.clock.sleep(POLL_MS);
-    }
+    while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) await this.#all.clock.sleep(POLL_MS);
     this.#all.onProgress();
     this.#missing = "the job has not closed";
     await Promise.all(this.#jobs.map((job) => job.close()));
