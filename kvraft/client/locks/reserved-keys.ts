@@ -13,7 +13,9 @@ const HARMLESS_KINDS: readonly number[] = [OpKind.get, OpKind.delete, OpKind.del
 
 /** Returns the lock or job in whose wait queue a key is, in words, or undefined if there is none. */
 function queueOwnerOf(key: string): string | undefined {
-  if (!isQueueKey(key)) return undefined;
+  // Every write runs this check, and comparing one character is several times faster than `startsWith`.
+  const mayBeQueueKey = key[0] === LOCKS[0] || key[0] === JOBS[0];
+  if (!mayBeQueueKey || !isQueueKey(key)) return undefined;
   const [root, kind] = key.startsWith(LOCKS) ? [LOCKS, "lock"] : [JOBS, "job"];
   const queue = key.slice(0, key.lastIndexOf("/") + 1);
   // A key such as "locks/door" is in no queue, because each queue has a name and a further slash.

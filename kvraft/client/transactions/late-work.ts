@@ -12,7 +12,7 @@
 // To see such a write before the commit, the attempt stays open until no read is pending and no microtask is left. A
 // branch that waits for anything else, such as a timer, finds the attempt closed, and its next use of `tx` throws.
 
-import { afterMicrotasks, InvalidArgumentError, MICROTASK, Queue, type Clock } from "../../../runtime/index.js";
+import { afterMicrotasks, InvalidArgumentError, MICROTASK, type Clock } from "../../../runtime/index.js";
 import { show } from "../../errors.js";
 import { warnOnce } from "../warn-once.js";
 import type { TransactionHost } from "./interfaces.js";
@@ -68,8 +68,9 @@ export class LateWork {
   #isClosed = false;
   #pendingReads = 0;
   #onReadsEnded: (() => void) | undefined;
-  /** The keys of the writes that may be late, oldest first. See `noteWrite`. */
-  #unconfirmedKeys: Queue<string> | undefined;
+  /** The keys written in the phase "awaited", and how many of those are known to precede the return. */
+  readonly #awaitedKeys: string[] = [];
+  #timelyCount = 0;
   #firstLateKey: string | undefined;
 
   constructor(host: TransactionHost) {
@@ -119,7 +120,7 @@ export class LateWork {
 
   #onReturned(): void {
     this.#phase = "returned";
-    this.#firstLateKey = this.#unconfirmedKeys?.shift();
+    this.#firstLateKey = this.#awaitedKeys[this.#timelyCount];
   }
 
   /**
@@ -130,11 +131,14 @@ export class LateWork {
     if (this.#phase === "returned") {
       this.#firstLateKey ??= key;
     } else if (this.#phase === "awaited") {
-      const keys = (this.#unconfirmedKeys ??= new Queue());
-      keys.push(key);
-      void MICROTASK.then(() => keys.shift());
+      this.#awaitedKeys.push(key);
+      void MICROTASK.then(this.#countTimelyWrite);
     }
   }
+
+  readonly #countTimelyWrite = (): void => {
+    this.#timelyCount++;
+  };
 
   /** Once the attempt is closed, every use of its `tx` throws. */
   get isClosed(): boolean {

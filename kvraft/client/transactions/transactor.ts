@@ -11,7 +11,7 @@
 // - `HeldCommits` cancels a held commit when an earlier transaction changes a key that it has read.
 // - `SelfConflicts` fails a transaction whose own function makes each of its commits fail.
 
-import { Internal, KeySet, onAbort, within } from "../../../runtime/index.js";
+import { Internal, KeySet, within } from "../../../runtime/index.js";
 import type { CallOptions, Runtime, Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span as KeysAndPrefixes } from "../../../service/internal.js";
 import { isIncrementRefusal, OpAt, OpKind, QueryKind } from "../../commands.js";
@@ -76,6 +76,8 @@ class ClerkHost implements TransactionHost {
   readonly signal: AbortSignal | undefined;
   /** commit.ts sets this when it finds that the cluster version is too low for increments. */
   lacksIncrements = false;
+  /** The index among the client's running transactions. */
+  pendingAt = 0;
 
   readonly #shared: TransactionContext;
   readonly #name: string;
@@ -97,6 +99,9 @@ class ClerkHost implements TransactionHost {
    * The client's record of the latest request. The client passes it to `#onBegin` before `query` or `submit` returns.
    */
   #lastCall: Call | undefined;
+  #cancellation: Error | undefined;
+  /** Ends the latest wait of `unlessCancelled`. */
+  #rejectWait: ((error: Error) => void) | undefined;
 
   constructor(shared: TransactionContext, name: string, options: TransactionOptions, callOptions: CallOptions) {
     this.#shared = shared;
@@ -108,7 +113,12 @@ class ClerkHost implements TransactionHost {
     this.#contender = new Contender(shared.contention, this.order, options.timeoutMs ?? Infinity);
     this.newLease = shared.newLease;
     this.selfConflicts = new SelfConflicts(shared.client[Internal.pool]);
-    this.signal = callOptions.signal;
+
+    // This signal belongs to the transaction alone, so its listener needs no removal.
+    const { signal } = callOptions;
+    this.signal = signal;
+    signal?.addEventListener("abort", () => this.cancel(signal.reason as Error));
+    shared.client[Internal.cancellables].add(this);
   }
 
   read(key: string, at: number): Promise<EntryResult | Compacted> {
@@ -181,20 +191,20 @@ class ClerkHost implements TransactionHost {
 
   unlessCancelled<T>(work: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const signals = this.#cancellingSignals;
-      const removers = signals.map((signal) => onAbort(signal, () => reject(signal.reason as Error)));
-      void work.then(resolve, reject).then(() => removers.forEach((remove) => remove()));
+      this.#rejectWait = reject;
+      work.then(resolve, reject);
       this.throwIfCancelled();
     });
   }
 
   throwIfCancelled(): void {
-    for (const signal of this.#cancellingSignals) if (signal.aborted) throw signal.reason as Error;
+    if (this.#cancellation !== undefined) throw this.#cancellation;
   }
 
-  get #cancellingSignals(): AbortSignal[] {
-    const givenUp = this.#shared.client[Internal.givenUp];
-    return this.signal === undefined ? [givenUp] : [this.signal, givenUp];
+  /** Called when `signal` aborts, or the client's `close` gives up. Pending requests fail by themselves. */
+  cancel(error: Error): void {
+    this.#cancellation ??= error;
+    this.#rejectWait?.(error);
   }
 
   beforeRetry(): Promise<void> {
@@ -212,6 +222,7 @@ class ClerkHost implements TransactionHost {
 
   /** Gives up the transaction's locks, and its place in the clerk's call order. */
   end(): void {
+    this.#shared.client[Internal.cancellables].delete(this);
     this.selfConflicts.onReturned();
     this.#contender.end();
     this.order.end();
