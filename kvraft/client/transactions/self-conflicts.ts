@@ -15,13 +15,20 @@
 //
 // Clerks that share a pool of batchers count as one, because they are known to write to the same store.
 
-import { InvalidArgumentError, newAsyncLocalStorage } from "../../../runtime/index.js";
+import { InvalidArgumentError, newAsyncLocalStorage, type KeyMap } from "../../../runtime/index.js";
 import type { BatcherPool } from "../../../service/internal.js";
-import { OpAt, OpKind, type Span } from "../../commands.js";
+import { OpAt, OpKind, type RangeCondition, type Span } from "../../commands.js";
 import { show } from "../../errors.js";
 import { toByteString } from "../../keys.js";
 import type { KeyedStep } from "../keyed-steps.js";
-import type { SnapshotReads } from "./snapshot-reads.js";
+
+/** What an attempt has read so far (snapshot-reads.ts). */
+interface Reads {
+  /** Undefined until the first read returns. */
+  readonly revision: number | undefined;
+  readonly keyConditions: KeyMap<unknown>;
+  rangeConditions(): RangeCondition[];
+}
 
 /** Two failed attempts are common under ordinary contention. */
 const FIRST_OBSERVED_ATTEMPT = 3;
@@ -49,8 +56,8 @@ export class SelfConflicts {
   #nextObservedAttempt = FIRST_OBSERVED_ATTEMPT;
   #guiltyAttempts = 0;
   /** The reads of the current attempt, and of the one before. A function may write a key before it reads it again. */
-  #reads: SnapshotReads | undefined;
-  #earlierReads: SnapshotReads | undefined;
+  #reads: Reads | undefined;
+  #earlierReads: Reads | undefined;
   /** The key or prefix of the first write that the current attempt has noticed. */
   #written: string | undefined;
   /** Set while the function of an observed or traced attempt is running. */
@@ -73,7 +80,7 @@ export class SelfConflicts {
   }
 
   /** Calls the function of an attempt. `onReturned` must follow once that function has finished. */
-  call<T>(reads: SnapshotReads, body: () => T): T {
+  call<T>(reads: Reads, body: () => T): T {
     this.#earlierReads = this.#reads;
     this.#reads = reads;
     if (this.#mode === "observed") this.#observe();
@@ -142,7 +149,7 @@ export class SelfConflicts {
 }
 
 /** Whether a step writes a key that an attempt has read, or one in a range that it has listed. */
-function changes(step: KeyedStep, reads: SnapshotReads | undefined): boolean {
+function changes(step: KeyedStep, reads: Reads | undefined): boolean {
   if (reads === undefined || step[0] === OpKind.get) return false;
   const ranges = reads.rangeConditions().map(([prefix, , , , from, to]): Span => [prefix, from, to]);
 

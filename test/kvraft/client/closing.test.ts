@@ -63,7 +63,8 @@ test.each(["a Clerk", "a pool"].flatMap((what) => Object.keys(LIMITS).map((limit
 test("a Clerk that gives up takes only its own writes out of a shared request", () =>
   clerkStory(3, {}, async ({ runtime, tap }) => {
     const pool = new Clerks(tap.ends, { runtime });
-    const [closed, open] = [pool.make(), pool.make()];
+    const closed = pool.make();
+    const open = pool.make();
     await Promise.all([closed.put("closed", "first"), open.put("open", "first")]);
     tap.onCall = () => Promise.resolve(null);
     const puts = Promise.allSettled([closed.put("closed", "second"), open.put("open", "second")]);
