@@ -31,7 +31,7 @@ export class JobLoad implements ScaleLoad {
   /** The fencing token of each period's latest run, by the period's due time. */
   readonly #tokens = new Map<number, number>();
   #latestDueMs = -Infinity;
-  /** The true time at which a period last ran for the first time. */
+  /** The true time at which a real period last ran for the first time. */
   #progressedAtMs = -Infinity;
   /** The number of runs whose periods only a wrong clock explains. */
   #falseRuns = 0;
@@ -73,10 +73,10 @@ export class JobLoad implements ScaleLoad {
     );
   }
 
-  /** Waits until the job runs a new period well after healing, then closes it. The liveness bound limits both. */
+  /** Waits until the job runs a new, real period well after healing, then closes it. The liveness bound limits both. */
   async finish(): Promise<void> {
     const untilMs = this.#trueMs + 6 * this.#plan.periodMs;
-    this.#missing = "the job has not run a new period";
+    this.#missing = "the job has not run a new period of the true time";
     while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) await this.#all.clock.sleep(POLL_MS);
     this.#all.onProgress();
     this.#missing = "the job has not closed";
@@ -95,7 +95,7 @@ export class JobLoad implements ScaleLoad {
     const isFalse = dueMs > nowMs + TOLERANCE_MS || dueMs < START_MS - TOLERANCE_MS;
     const earlier = this.#tokens.get(dueMs);
     this.#tokens.set(dueMs, token);
-    if (earlier === undefined) this.#progressedAtMs = nowMs;
+    if (earlier === undefined && !isFalse) this.#progressedAtMs = nowMs;
     if (earlier !== undefined && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
       this.#all.fail("jobOnce", `${said} with token ${token}, which token ${earlier} has finished`);
     }
