@@ -71,7 +71,7 @@ test("the output of list --json is imported, without locks and the keys of lease
 
   await from.clerk.put("ttl", "1", { ttlMs: 600_000 });
   await from.clerk.put("leased", "1", { lease: await from.clerk.lease() });
-  expect((await copy("--with-ttl")).out).toBe("imported 1 key; 1 already there; skipped 2 keys of locks and leases\n");
+  expect((await copy()).out).toBe("imported 1 key; 1 already there; skipped 2 keys of locks and leases\n");
   expect((await to.clerk.entry("ttl"))!.ttlMs).toBeGreaterThan(500_000);
   const overdue = JSON.stringify({ entries: [{ key: "late", value: "", ttlMs: 5000, remainingMs: 0 }] });
   expect((await to.run(["import"], overdue)).out).toBe("imported 0 keys; 1 expired\n");
@@ -211,7 +211,7 @@ test.each([
 });
 
 test(
-  "the scan of an export outlasts a compaction",
+  "the scan of a survey outlasts a compaction",
   { tags: "slow" },
   shardedStory(async (nodes) => {
     await nodes.start([1], { maxHistoryBytes: 10_000 });
@@ -220,11 +220,10 @@ test(
     const putAll = (letter: string) => Promise.all(keys.map((key) => client.clerk.put(key, letter.repeat(600_000))));
     await putAll("x");
     const seen: string[] = [];
-    let resumed = 0;
-    for await (const { key } of resumingScan({ client, limits: { timeoutMs: 5000 } }, "", {}, () => resumed++)) {
+    for await (const { key } of resumingScan({ client, limits: { timeoutMs: 5000 } }, "", {})) {
       if (seen.push(key) === 1) await putAll("y");
     }
-    expect([seen, resumed]).toEqual([keys, 1]);
+    expect(seen).toEqual(keys);
   }),
 );
 

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 
 import { isLockKey } from "../../../kvraft/client/locks/reserved-keys.js";
-import type { Entry } from "../../../kvraft/internal.js";
+import { CompactedError, RecalledError, type Entry, type ListOptions } from "../../../kvraft/internal.js";
 import {
   boolean,
   InvalidArgumentError,
@@ -27,15 +27,20 @@ import { isOfDirectory, storeFlags, withStore, type StoreContext } from "../stor
 import { isClosedPipe } from "../output.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import type { ProgressBar } from "../progress.js";
-import { isUnknownRequest, readableParts, resumingScan, withProgress } from "../survey/reading.js";
+import { isUnknownRequest, readableParts, withProgress } from "../survey/reading.js";
 import { checkArguments } from "../value.js";
 import { batchesOf } from "./batches.js";
 import { endLine, headerLine, recordLine } from "./format.js";
+import { readAhead } from "./read-ahead.js";
 
 const exportFlags = {
   prefix: setting(nonEmpty, undefined, "<prefix>", "export only the keys with this prefix"),
   leased: setting(boolean, false, "", "also export the keys of leases, each with the time that its lease has left"),
 };
+
+const FULL_TTLS = "cluster version 2 does not tell the time left, so each key has its full TTL from now";
+const OUTRUN =
+  "export: the store changed faster than it was read, so the export is incomplete; try again with fewer writers, or a larger maxHistoryBytes";
 
 const FOOTER = `
 Each key is a line such as {"key":"a","value":"1","expiresAt":"2030-01-31T12:00:00.000Z"}. Bytes are in "base64" and "keyBase64".
@@ -64,13 +69,13 @@ export function exportCommand(program: Command, outside: Outside): void {
           // written.
           const chunks = exporter.chunks(readable.length > 0 ? readable : [prefix], signal, shownBar);
           return file === "-"
-            ? writeBackupOut(outside, chunks, signal, "export")
+            ? writeBackupOut(outside, readAhead(chunks), signal, "export")
             : writeBackupFile(file, chunks, "export");
         }),
       );
       if (!(await isCompleted(writing))) return Exit.ok;
       const { summary } = exporter;
-      for (const warning of warningsOf(summary)) warn(outside, warning);
+      if (summary.hasFullTtls) warn(outside, FULL_TTLS);
       const text = texts["json"] ? JSON.stringify({ file, readable, ...summary }) : describe(summary, file);
       (file === "-" ? outside.err : outside.out)(visible(`${text}\n`));
       return Exit.ok;
@@ -87,6 +92,7 @@ async function isCompleted(writing: Promise<void>): Promise<boolean> {
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;
     if (error.code === "OUTPUT_FAILED" && isClosedPipe(error.cause as NodeJS.ErrnoException)) return false;
+    if (error instanceof CompactedError && !(error instanceof RecalledError)) error.message = OUTRUN;
     if (error.code === "ABORTED") error.message = "export was aborted";
     throw error;
   }
@@ -98,14 +104,12 @@ interface Summary {
   /** The numbers of keys that were left out. */
   lockKeys: number;
   leasedKeys: number;
-  /** Whether the revision that was being read got compacted, so that the export went on at a later one. */
-  wasResumed: boolean;
   /** Whether the cluster version is too low to tell how much of a TTL is left. */
   hasFullTtls: boolean;
 }
 
 class Exporter {
-  readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0, wasResumed: false, hasFullTtls: false };
+  readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0, hasFullTtls: false };
   readonly #context: StoreContext;
   readonly #includesLeased: boolean;
   readonly #now: () => number;
@@ -125,18 +129,38 @@ class Exporter {
     };
     const withTtl = await this.#listsTtls(prefixes[0] as string, signal);
     yield encoded(headerLine());
-    for (const prefix of prefixes) {
-      const entries = resumingScan(this.#context, prefix, { withTtl, signal }, () => (summary.wasResumed = true));
-      for await (const batch of batchesOf(entries)) {
-        const mayExpire = (entry: Entry): boolean => !withTtl || entry.remainingMs !== undefined;
-        const lines = batch.map(async (entry) =>
-          mayExpire(entry) ? this.#expiringLine(entry, signal) : this.#line(entry),
-        );
-        yield encoded((await Promise.all(lines)).join(""));
-        bar?.update(null, `${count(summary.keys)} keys, ${bytes(summary.bytes)}`);
-      }
+    for await (const batch of batchesOf(this.#scan(prefixes, { withTtl, signal }))) {
+      const mayExpire = (entry: Entry): boolean => !withTtl || entry.remainingMs !== undefined;
+      const lines = batch.map(async (entry) =>
+        mayExpire(entry) ? this.#expiringLine(entry, signal) : this.#line(entry),
+      );
+      yield encoded((await Promise.all(lines)).join(""));
+      bar?.update(null, `${count(summary.keys)} keys, ${bytes(summary.bytes)}`);
     }
     yield encoded(endLine(summary.keys));
+  }
+
+  /**
+   * Scans disjoint prefixes at one revision. A sharded store has a revision for each shard, so there only the prefixes
+   * of one folder share one. No transaction spans more than that.
+   */
+  async *#scan(prefixes: readonly string[], options: ListOptions): AsyncGenerator<Entry> {
+    const { client, limits } = this.#context;
+    const isSharded = prefixes.length > 1 && !isOfDirectory(client) && (await client.shards.isSharded(limits));
+    const scopeOf = (prefix: string): string => (isSharded ? (prefix.split("/", 1)[0] as string) : "");
+
+    let first: { readonly scope: string; readonly revision: number } | undefined;
+    for (const [i, prefix] of prefixes.entries()) {
+      const scope = scopeOf(prefix);
+      const next = prefixes[i + 1];
+      let shared: ListOptions = {};
+      if (first?.scope === scope) {
+        shared = { at: first.revision };
+      } else if (next !== undefined && scopeOf(next) === scope) {
+        shared = { onRevision: (revision) => (first = { scope, revision }) };
+      }
+      yield* client.clerk.scan(prefix, { ...limits, ...options, ...shared });
+    }
   }
 
   /** Whether a list tells which keys expire. In cluster version 2, only a read of each key does. */
@@ -161,12 +185,11 @@ class Exporter {
 
   /**
    * Returns the line of a key that may expire. It reads the TTL anew, because the key's page of the scan may have
-   * waited for a slow reader or for the other shards.
+   * waited for the other shards. A key that is gone by now is exported as expired.
    */
   async #expiringLine({ key, value }: Entry, signal: AbortSignal): Promise<string> {
     const { client, limits } = this.#context;
-    const entry = await client.clerk.entry(key, { ...limits, signal });
-    if (entry === null) return "";
+    const entry: Partial<Entry> = (await client.clerk.entry(key, { ...limits, signal })) ?? { remainingMs: 0 };
     const { ttlMs, remainingMs = ttlMs, lease } = entry;
     if (remainingMs === undefined) return this.#line({ key, value });
     if (isLockKey(key)) {
@@ -184,19 +207,6 @@ class Exporter {
     this.summary.keys++;
     return recordLine({ key, value, ...(expiresAtMs !== undefined && { expiresAtMs }) });
   }
-}
-
-function warningsOf({ wasResumed, hasFullTtls }: Summary): string[] {
-  const warnings: string[] = [];
-  if (wasResumed) {
-    warnings.push(
-      "the store changed faster than it was read, so the export mixes several revisions; for a single one, stop the writers or raise maxHistoryBytes",
-    );
-  }
-  if (hasFullTtls) {
-    warnings.push("cluster version 2 does not tell the time left, so each key has its full TTL from now");
-  }
-  return warnings;
 }
 
 function describe({ keys, bytes: size, lockKeys, leasedKeys }: Summary, file: string): string {

@@ -109,10 +109,12 @@ async function list(context: StoreContext, prefix: string, texts: Texts, outside
   await checkStart(context, prefix, range, outside);
 
   if (count) return countList(context, prefix, limit, range);
-  const { entries, revision, more } = await listPages(context, prefix, limit, range).catch((error: unknown) => {
+  // `kvraft import` takes the JSON, and would make a key permanent whose TTL is missing there.
+  const timed = texts["json"] && !flags.keysOnly ? { ...range, withTtl: true } : range;
+  const { entries, revision, more } = await listPages(context, prefix, limit, timed).catch((error: unknown) => {
     // In a sharded store, one list covers only one folder (a key's part before its first "/").
     if (!(error instanceof CrossFolderError)) throw error;
-    return scanShards(context, prefix, limit, range).catch(reportAs("list"));
+    return scanShards(context, prefix, limit, timed).catch(reportAs("list"));
   });
 
   const { keysOnly, withTtl } = flags;

@@ -52,14 +52,13 @@ export async function readableParts(
 }
 
 /**
- * Scans a prefix. If writes compact the scan's revision, it calls `onResumed`, and goes on behind the last key at the
+ * Scans a prefix. If writes compact the scan's revision, it goes on behind the last key at the
  * latest revision. The first page of a scan cannot be compacted, so each attempt makes progress.
  */
 export async function* resumingScan(
   { client, limits }: StoreContext,
   prefix: string,
   options: Pick<ListOptions, "keysOnly" | "withTtl" | "signal">,
-  onResumed?: () => void,
 ): AsyncGenerator<Entry> {
   let after: string | undefined;
   for (;;) {
@@ -73,7 +72,6 @@ export async function* resumingScan(
     } catch (error) {
       // A `RecalledError` says that earlier pages may be wrong, so the scan cannot go on from them.
       if (!(error instanceof CompactedError) || error instanceof RecalledError) throw error;
-      onResumed?.();
     }
   }
 }
