@@ -17,7 +17,7 @@ import {
 } from "../../../runtime/index.js";
 import { backupFromDirectory } from "../../../server/backup/directory.js";
 import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
-import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../../server/backup/options.js";
+import { FORMATS, type BackupOptions, type BackupProgress } from "../../../server/backup/options.js";
 import { DEFAULT_GROUP } from "../../../server/config/settings.js";
 import { addCommand, readFlags, warn, type CommandSpec, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
@@ -25,11 +25,11 @@ import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes } from "../table.js";
-import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
-import { addToSeries } from "./retention.js";
+import { counted, MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
+import { addToSeries, headerOf } from "./retention.js";
 
 /** Starts a backup, and returns its bytes. */
-type Begin = (options: CommonBackupOptions) => AsyncIterable<Uint8Array>;
+type Begin = (options: BackupOptions) => AsyncIterable<Uint8Array>;
 
 const names = listOf(nonEmpty, "group names");
 const ownFlags = {
@@ -56,6 +56,10 @@ const ownFlags = {
 const etcdHoldsOnly = (group: string): string =>
   `etcd's format holds only the keys and leases of group ${group}, without users or other groups`;
 
+const keepsForeign = (files: readonly string[]): string =>
+  `--keep leaves ${counted(files.length, "file")} that may be of another cluster, such as ${files[0]}; if this store ` +
+  "has begun empty by accident, restore that backup, and otherwise move those files away";
+
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
   // This command has its own --group, which replaces the one among the connection flags.
@@ -68,10 +72,17 @@ export function backupCommand(program: Command, outside: Outside): void {
     if (!isEtcd && texts["group"] !== undefined) {
       throw new InvalidArgumentError("--group needs --format etcd; any other backup covers all groups");
     }
-    const write = async (begin: Begin): Promise<void> => {
+    /** `beginPlain` starts a backup in kvraft's format, whatever the flags say. */
+    const write = async (begin: Begin, beginPlain: Begin): Promise<void> => {
       const saveAs = (name: string): Promise<void> => save(name, texts, outside, begin);
-      const extension = isEtcd ? `${group}.db` : "backup";
-      await (keep === undefined ? saveAs(file) : addToSeries({ directory: file, extension, keep }, saveAs));
+      if (keep === undefined) {
+        await saveAs(file);
+      } else {
+        const extension = isEtcd ? `${group}.db` : "backup";
+        const header = isEtcd ? await headerOf(beginPlain({})) : undefined;
+        const foreign = await addToSeries({ directory: file, extension, keep, header }, saveAs);
+        if (foreign.length > 0) warn(outside, keepsForeign(foreign));
+      }
       if (isEtcd) warn(outside, etcdHoldsOnly(group));
     };
     const onLoss = (loss: string): void => warn(outside, loss);
@@ -80,10 +91,9 @@ export function backupCommand(program: Command, outside: Outside): void {
       if (texts["dataDir"] !== undefined) {
         throw new InvalidArgumentError("give either --from-dir or --data-dir, not both");
       }
-      await write((options) => {
-        const backup = backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
-        return isEtcd ? toEtcdFormat(backup, group, Date.now(), options.signal) : backup;
-      });
+      const plain: Begin = (options) => backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
+      const forEtcd: Begin = (options) => toEtcdFormat(plain(options), group, Date.now(), options.signal);
+      await write(isEtcd ? forEtcd : plain, plain);
       warn(outside, MAY_LACK_WRITES);
       return Exit.ok;
     }
@@ -95,7 +105,9 @@ export function backupCommand(program: Command, outside: Outside): void {
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
     }
     const use = async ({ client, limits }: StoreContext): Promise<number> => {
-      await write((options) => client.backup({ ...options, format, onLoss, requestTimeoutMs: limits.timeoutMs }));
+      const plain: Begin = (options) => client.backup({ ...options, onLoss, requestTimeoutMs: limits.timeoutMs });
+      const forEtcd: Begin = (options) => plain({ ...options, format });
+      await write(isEtcd ? forEtcd : plain, plain);
       return Exit.ok;
     };
     return withStore(texts, outside, use, { operands: [file] });

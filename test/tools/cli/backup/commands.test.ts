@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import { copyFileSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, test } from "vitest";
@@ -256,13 +256,33 @@ test("--keep removes the oldest backups by number, only its own, and none after 
   const backUp = async (...more: string[]) => (await kvraft(["backup", dir, ...source, ...more])).code;
   const fromWrongClock = "kvraft-000008-20990101T000000Z.backup";
   const kept = ["kvraft-000001-20200101T000000Z.backup.gz", "kvraft-000009-19700101T000000Z.backup"];
-  for (const name of [fromWrongClock, ...kept]) writeFileSync(join(dir, name), "");
+  await kvraft(["backup", join(dir, fromWrongClock), ...source, "--custom-groups", "sum"]);
+  for (const name of kept) copyFileSync(join(dir, fromWrongClock), join(dir, name));
 
   expect(await backUp("--keep", "1")).toBe(2);
   expect(await backUp("--keep", "0", "--custom-groups", "sum")).toBe(2);
   expect(readdirSync(dir)).toHaveLength(3);
   expect(await backUp("--keep", "2", "--custom-groups", "sum")).toBe(0);
   expect(readdirSync(dir).sort()).toEqual([...kept, expect.stringMatching(/^kvraft-000010-\d{8}T\d{6}Z\.backup$/)]);
+});
+
+test.each(["kvraft", "etcd"])("--keep removes no backup of another cluster, in the format %s", async (format) => {
+  const [dir, dataDir] = [scratch(), scratch()];
+  const backUp = () => kvraft(["backup", dir, "--keep", "2", "--format", format, "--data-dir", dataDir]);
+  await kvraft(["put", "orders/7", "paid", "--data-dir", dataDir]);
+  for (let i = 0; i < 3; i++) expect((await backUp()).err).not.toContain("another cluster");
+  const good = readdirSync(dir).sort();
+  expect(good).toEqual([expect.stringMatching(/^kvraft-000002-/), expect.stringMatching(/^kvraft-000003-/)]);
+
+  rmSync(join(dataDir, "node-1"), { recursive: true });
+  await (await openStore({ dataDir })).close();
+  const warning = `2 files that may be of another cluster, such as ${good[1]}`;
+  for (let i = 0; i < 3; i++) expect((await backUp()).err).toContain(warning);
+  expect(readdirSync(dir).sort()).toEqual([
+    ...good,
+    expect.stringMatching(/^kvraft-000005-/),
+    expect.stringMatching(/^kvraft-000006-/),
+  ]);
 });
 
 test("inspect and restore do not call a key's TTL a lease", async () => {
