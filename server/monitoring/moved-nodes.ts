@@ -24,11 +24,22 @@ export function movesOf(samples: readonly Sample[]): Move[] {
       const isLogged = views.some((view) => (memberOf(view, id)?.address ?? "") !== "");
       // The moved node gives no status if it was asked at the old address too, but it calls its peers.
       const address = announced ?? samples.find((sample) => sample.id === id)?.status?.advertised;
-      if (error === null || isLogged || address === undefined || address === dialled) continue;
+      if (error === null || isLogged || address === undefined || isSameAddress(address, dialled)) continue;
       getOrMake(moves, `${id}=${dialled}`, (): Move => ({ id, address, dialled, callers: [] })).callers.push(caller);
     }
   }
   return [...moves.values()];
+}
+
+/** Whether two spellings of `HOST:PORT` name one address, as "LocalHost:7001" and "127.0.0.1:7001" do. */
+function isSameAddress(one: string, other: string): boolean {
+  return normalized(one) === normalized(other);
+}
+
+function normalized(address: string): string {
+  // A URL has one spelling for each host name and IP address.
+  const host = URL.parse(`http://${address}`)?.host ?? address;
+  return host.replace(/\.(?=:\d+$)/, "").replace(/^(localhost|\[::1\])(?=:)/, "127.0.0.1");
 }
 
 export function describeMove({ id, address, dialled, callers }: Move): { text: string; advice: string } {

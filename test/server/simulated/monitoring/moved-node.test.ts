@@ -4,6 +4,7 @@
 
 import { expect, test } from "vitest";
 
+import { movesOf } from "../../../../server/monitoring/moved-nodes.js";
 import { findingsOf } from "../../../../server/monitoring/findings.js";
 import { checkReadiness } from "../../../../server/monitoring/readiness.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
@@ -75,3 +76,13 @@ test(
     expect(first).toMatchObject({ text: "node 1: it cannot reach node 3", advice: expect.stringMatching(/network/) });
   }),
 );
+
+test.each([
+  ["localhost:7002", "127.0.0.1:7002", 0],
+  ["Node-2.example.test.:7002", "node-2.example.test:7002", 0],
+  ["[2001:db8:0::2]:7002", "[2001:DB8::2]:7002", 0],
+  ["localhost:7002", "127.0.0.1:7003", 1],
+])("a node at %s that is dialled at %s counts as %i moves", (announced, address, moves) => {
+  const peers = [{ id: 2, address, announced, error: "it does not answer" }];
+  expect(movesOf([{ id: 1, status: { id: 1, peers, groups: {} } }])).toHaveLength(moves);
+});
