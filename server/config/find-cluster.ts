@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { ConfigError, withConfigErrors } from "./error.js";
 import { resolveSeeds, type SeedAddress } from "./seed-addresses.js";
 import { clusterSettings, DEFAULT_DATA_DIR, splitNodes, type ClusterConfig } from "./settings.js";
-import { clusterPart, combine, readConfigFile, unknownVariables, type Environment } from "./sources.js";
+import { clusterPart, combine, readConfigFile, refuseMisspeltVariables, type Environment } from "./sources.js";
 
 /** The client configuration that `kvraft cluster` writes into its data directory. */
 export const CLUSTER_FILE = "cluster.json";
@@ -20,15 +20,6 @@ export interface ClusterSources {
   readonly environment?: Environment;
   /** The command line's unparsed flags by setting path, including `config`. A program has none. */
   readonly flags?: Readonly<Record<string, string>>;
-  /** Receives the warnings about misspelt variables. By default each becomes one process warning. */
-  readonly warn?: (message: string) => void;
-}
-
-const warned = new Set<string>();
-
-function warnOnce(message: string): void {
-  if (!warned.has(message)) process.emitWarning(message);
-  warned.add(message);
 }
 
 /**
@@ -37,10 +28,8 @@ function warnOnce(message: string): void {
  * directory.
  * @throws ConfigError if a setting is invalid or no cluster is found.
  */
-export function findCluster({ environment = process.env, flags, warn = warnOnce }: ClusterSources = {}): FoundCluster {
-  // Names that resemble no setting are left alone: scripts have their own, and Kubernetes sets KVRAFT_PORT for a
-  // Service.
-  for (const { meant, message } of unknownVariables(environment)) if (meant !== undefined) warn(message);
+export function findCluster({ environment = process.env, flags }: ClusterSources = {}): FoundCluster {
+  refuseMisspeltVariables(environment, clusterSettings);
   const local = join(DEFAULT_DATA_DIR, CLUSTER_FILE);
   const { nodes: inFlag, ...otherFlags } = flags ?? {};
   const typed = inFlag ?? (environment["KVRAFT_NODES"] || undefined);

@@ -59,9 +59,6 @@ const OF_THE_LIBRARY: Reasons = {
     "runtime.warn?.(message)": "It passes the next warning on.",
     "This client uses the side of": "A client that has a side keeps it, so that a copy never captures it.",
   },
-  "server/config/find-cluster.ts": {
-    "warn(message)": "A client stores nothing. Without its address or credentials, it fails to connect.",
-  },
   "server/config/store-path.ts": {
     "warn(problem)": "The store exists, and must open so that its keys can be moved.",
   },

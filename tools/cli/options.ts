@@ -113,7 +113,7 @@ export async function withClient(
   { unreachableAdvice, useReserve = true, ...invocation }: ClientUse = {},
 ): Promise<number> {
   const { group, limits, slowLimits } = readCallFlags(texts, { err });
-  const cluster = findCluster({ environment, flags: texts, warn: (message) => warn({ err }, message) });
+  const cluster = findCluster({ environment, flags: texts });
   const complete = (text: string): string => forThisCluster(text, texts, { ...invocation, cluster });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {

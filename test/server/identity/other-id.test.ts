@@ -89,11 +89,11 @@ test("a command names the folder in which a node's files belong, and sends nobod
   expect(await adviceFor(above)).toContain(`such as ${join(above, "restored")}`);
 });
 
-test.each(["", "g1"])("kvraft cluster warns on its terminal of data one level too deep (%j)", async (group) => {
+test.each(["", "g1"])("kvraft cluster refuses data one level too deep (%j)", async (group) => {
   const dataDir = scratch();
   await (await openStore({ dataDir: join(dataDir, "copy", group) })).close();
-  // These flags exclude each other, so the command ends before it starts a node.
-  const { err } = await kvraft(["cluster", "--data-dir", dataDir, "--shard-groups", "2", "--etcd-port", "2379"]);
+  const { err } = await kvraft(["cluster", "--data-dir", dataDir, "--port", "0"]);
+  expect(readdirSync(dataDir)).toEqual(["copy"]);
   expect(err).toContain(
     `in ${join(dataDir, "copy", group, "node-1")}, they must lie in ${join(dataDir, group, "node-1")}`,
   );

@@ -14,7 +14,6 @@ import { needs } from "../../harness/platform.js";
 import { argumentsOf, kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 import { Program, PROGRAM } from "../../harness/process/processes.js";
-import { Authority } from "../../transport/certificates.js";
 
 const put = (dataDir: string) =>
   kvraft(["put", "key", "value", "--config", join(dataDir, "cluster.json"), "--timeout", "60s"]);
@@ -109,72 +108,54 @@ function addSettings(file: string, settings: object): void {
   writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, "utf8")), ...settings }));
 }
 
-test("kvraft cluster warns of a setting that it drops, and the variable that it names does the job", async () => {
+test("a node of kvraft cluster runs with the settings that were added to its file", async () => {
   const dataDir = scratch();
   await (await startAlone(dataDir, ["--etcd-port", "0"])).stop();
-  addSettings(join(dataDir, "node-1.json"), { historyRetention: "1h" });
-  const warned = await startAlone(dataDir);
-  await warned.stop();
-  const [, variable] = /node-1\.json.*\n {2}"historyRetention": set (\w+) instead/.exec(warned.program.stderr)!;
+  addSettings(join(dataDir, "node-1.json"), { historyRetention: "1h", maxMemoryBytes: "64MiB" });
 
-  const { program, http, stop } = await startAlone(dataDir, ["--log-level", "warn"], { [variable]: "1h" });
-  const { etcd } = (await (await fetch(`http://${http as string}/status`)).json()) as NodeStatus;
-  expect(etcd!.historyLimit).toBe("historyRetention");
+  const { http, stop } = await startAlone(dataDir);
+  const status = async () => (await (await fetch(`http://${http as string}/status`)).json()) as NodeStatus;
+  expect((await status()).etcd!.historyLimit).toBe("historyRetention");
+  // The limits come into force with the first write.
+  expect(await put(dataDir)).toMatchObject({ code: 0 });
+  expect((await status()).groups.kv.store.maxBytes).toBeLessThan(64 << 20);
   await stop();
-  expect(program.stderr).not.toContain("rewritten");
 });
 
-test("kvraft cluster warns of a setting that it drops when the members change", async () => {
+test("kvraft cluster keeps an added setting when the members change", async () => {
   const dataDir = scratch();
+  const file = join(dataDir, "node-1.json");
   const program = new Program(["cluster", "--data-dir", dataDir, "--port", "0"]);
   await program.event(({ event }) => event === "ready");
-  addSettings(join(dataDir, "node-1.json"), { maxKeys: 5, "mis\nspelt": 1 });
+  addSettings(file, { maxKeys: 5 });
   expect(await put(dataDir)).toMatchObject({ code: 0 });
   const config = ["--config", join(dataDir, "cluster.json"), "--timeout", "60s"];
   expect(await kvraft(["member", "remove", "3", ...config])).toMatchObject({ code: 0 });
-  const { id, text } = await program.event(({ event, text }) => event === "warning" && /rewritten/.test(text));
-  expect([id, ...text.split("\n").slice(1)]).toEqual([
-    1,
-    expect.stringContaining('"maxKeys": set KVRAFT_MAX_KEYS instead'),
-    '  "mis\\nspelt": no variable sets it',
-  ]);
+  await program.event(({ event, id }) => event === "removed" && id === 3);
   program.signal("SIGINT");
   await program.ended;
+  expect(JSON.parse(readFileSync(file, "utf8"))).toMatchObject({ maxKeys: 5, join: true });
 });
 
-test("the warning covers nested, deprecated and changed settings in each group, and shows no value", async () => {
+test("the settings that were added to a node's file stay, unless the command depends on them", async () => {
   const dataDir = scratch();
-  const warnings: string[] = [];
   const flags = { dataDir, size: 1, shardGroups: 2, port: 0, etcdPort: undefined, engine: undefined };
-  const prepare = () => prepareDirectory({ ...flags, logLevel: "info" }, (text) => warnings.push(text));
+  const prepare = (logLevel?) => prepareDirectory({ ...flags, logLevel });
   await prepare();
-  await prepare();
-  expect(warnings).toEqual([]);
 
   const file = join(dataDir, "g2", "node-1.json");
-  const { cert, key } = new Authority("the cluster's").issue("1");
-  addSettings(file, {
-    closeTimeout: "9s",
-    logLevel: "debug",
-    etcdPort: 0,
-    etcdTls: { cert, key },
-    etcdAllowPassword: true,
-    timeout: 900,
-    clusterId: "mine",
-    etcdUrl: "http://example.test:2379",
-  });
+  const read = () => JSON.parse(readFileSync(file, "utf8"));
+  const added = { closeTimeout: "9s", logLevel: "debug", maxClusterVersion: 5, bind: { host: "127.0.0.1" } };
+  addSettings(file, added);
   await prepare();
-  const instead = "instead, which all nodes inherit from this command";
-  expect(warnings.flatMap((text) => text.split("\n"))).toEqual([
-    `kvraft cluster has rewritten ${file}, without these settings of yours:`,
-    `  "closeTimeout": set KVRAFT_CLOSE_TIMEOUT ${instead}`,
-    '  "logLevel": pass --log-level instead',
-    `  "etcdTls": set KVRAFT_ETCD_TLS_CERT_FILE and KVRAFT_ETCD_TLS_KEY_FILE ${instead}`,
-    `  "etcdAllowPassword": set KVRAFT_ETCD_ALLOW_PASSWORD ${instead}`,
-    `  "timeout": set KVRAFT_ELECTION_TIMEOUT ${instead}`,
-    '  "clusterId": to choose it, start each node yourself with "kvraft serve"',
-    '  "etcdUrl": to choose it, start each node yourself with "kvraft serve"',
-  ]);
+  expect(read()).toMatchObject(added);
+  await prepare("warn");
+  expect(read()).toMatchObject({ ...added, logLevel: "warn" });
+
+  addSettings(file, { clusterId: "mine" });
+  const before = read();
+  await expect(prepare()).rejects.toThrow(`${file} has its own clusterId, which kvraft cluster must choose; remove it`);
+  expect(read()).toEqual(before);
 });
 
 test("the users of a backup can log in once the old secret is where kvraft cluster --from says", async () => {

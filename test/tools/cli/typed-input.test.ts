@@ -1,4 +1,4 @@
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 
@@ -108,10 +108,24 @@ describe("spelling", () => {
       expect(meant(name), name).toEqual(["KVRAFT_DATA_DIR"]);
     }
     for (const name of ["KVRAFT_TOKEN", "KVRAFT_CONFIG", "KVRAFT_TIMEOUT", "PATH"]) expect(meant(name)).toEqual([]);
-    for (const command of [["get", "k"], ["serve"]]) {
-      const { err } = await kvraft(command, { KVRAFT_NODE: "a:1", KVRAFT_PORT: "1", KVRAFT_SERVICE_HOST: "a" });
-      expect(err.match(/warning.*/g)).toEqual([expect.stringMatching(/KVRAFT_NODE .* did you mean KVRAFT_NODES\?/)]);
+  });
+
+  test("a misspelt variable stops a node, a cluster and a client, but those of a Kubernetes Service do not", async () => {
+    const service = { KVRAFT_PORT: "tcp://10.0.0.1:7001", KVRAFT_SERVICE_HOST: "a", KVRAFT_DATA_PORT: "tcp://a:1" };
+    const dataDir = scratch();
+    for (const command of [["get", "k"], ["serve"], ["cluster", "--data-dir", dataDir]]) {
+      const { code, err } = await kvraft(command, { ...service, KVRAFT_SECRETFILE: "secret" });
+      expect([code, err]).toEqual([
+        2,
+        expect.stringMatching(/^kvraft: KVRAFT_SECRETFILE .* KVRAFT_SECRET_FILE\? Rename/),
+      ]);
     }
+    expect(readdirSync(dataDir)).toEqual([]);
+    expect((await kvraft(["serve"], { KVRAFT_DATADIR: dataDir })).err).toContain("did you mean KVRAFT_DATA_DIR?");
+
+    // A client reads no KVRAFT_DATA_DIR, so a script may have a similar name of its own.
+    const environment = { ...service, KVRAFT_NODES: "a:1", KVRAFT_DATA: "/mnt", KVRAFT_NODE: "" };
+    expect(findCluster({ environment }).nodes).toEqual([{ host: "a", port: 1 }]);
   });
 
   test("flags may stand before the command", () => {

@@ -15,6 +15,9 @@ import { connect, type KvClient } from "../../../server/connect.js";
 import { isMemoryLastCopy } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { AWAITS_SHARDS, Exit } from "../outside.js";
+import { resolveNode } from "../../../server/config/config.js";
+import { ConfigError } from "../../../server/config/error.js";
+import { readConfigFile } from "../../../server/config/sources.js";
 import { claimPorts, CLOSE_TIMEOUT_MS, nodeFile, writePlan, type Plan, type Planned } from "./plan.js";
 import { addressesIn, holdsDataOf, rosterOf, type Roster } from "./roster.js";
 import { Supervisor } from "./supervisor.js";
@@ -47,17 +50,19 @@ export class ClusterSupervisor {
    */
   #plan: Plan;
   readonly #hooks: ClusterSupervisorHooks;
-  readonly #flags: readonly string[];
+  readonly #memoryBytes: number | undefined;
   /** The nodes that are run, by id. */
   readonly #running = new Map<number, RunningNode>();
   /** Includes the supervisors of removed nodes, whose processes may not have ended yet. */
   readonly #supervisors: Supervisor[] = [];
   readonly #stopping = new AbortController();
+  /** The longest time that a node may take to stop. */
+  #closeTimeoutMs = CLOSE_TIMEOUT_MS;
   #following: Promise<unknown> = Promise.resolve();
 
-  /** `flags` are passed to each node. */
-  constructor(plan: Plan, hooks: ClusterSupervisorHooks, flags: readonly string[]) {
-    this.#flags = flags;
+  /** Each node gets `memoryBytes` as its `maxMemoryBytes`, unless its file has that setting. */
+  constructor(plan: Plan, hooks: ClusterSupervisorHooks, memoryBytes: number | undefined) {
+    this.#memoryBytes = memoryBytes;
     this.#plan = plan;
     this.#hooks = hooks;
   }
@@ -85,7 +90,7 @@ export class ClusterSupervisor {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#supervisors.map((each) => each.stop(CLOSE_TIMEOUT_MS + GRACE_MS)));
+    await Promise.all(this.#supervisors.map((each) => each.stop(this.#closeTimeoutMs + GRACE_MS)));
   }
 
   /** Makes the nodes read their secrets and certificates again. */
@@ -155,14 +160,14 @@ export class ClusterSupervisor {
 
   /**
    * Writes a changed plan. Returns false while the directory is gone, because an error would stop the nodes, whose
-   * memory is then the last copy.
+   * memory is then the last copy. It does so too while a node's file cannot be read, as in the middle of an edit.
    */
   #write(change: Partial<Plan>): boolean {
     const plan = { ...this.#plan, ...change };
     try {
-      writePlan(plan, (text, id) => this.#hooks.report({ event: "warning", group: plan.group, id, text }, text));
+      writePlan(plan);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
+      if ((error as NodeJS.ErrnoException).code === "ENOENT" || error instanceof ConfigError) return false;
       throw error;
     }
     this.#plan = plan;
@@ -203,7 +208,11 @@ export class ClusterSupervisor {
     const { report, onChange, onFailed } = this.#hooks;
     const name = this.#nameOf(id);
     const [, script] = process.argv;
-    const serve = ["serve", ...this.#flags, "--config", nodeFile(directory, id)];
+    const file = nodeFile(directory, id);
+    const { maxMemoryBytes, closeTimeout } = resolveNode(readConfigFile(file));
+    this.#closeTimeoutMs = Math.max(this.#closeTimeoutMs, closeTimeout);
+    const isSized = maxMemoryBytes !== undefined || this.#memoryBytes === undefined;
+    const serve = ["serve", ...(isSized ? [] : [`--max-memory-bytes=${this.#memoryBytes}`]), "--config", file];
     const supervisor = new Supervisor({
       command: [process.execPath, ...process.execArgv, script as string, ...serve],
       variables: group === undefined ? {} : { [AWAITS_SHARDS]: "1" },

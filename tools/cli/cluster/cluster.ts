@@ -11,8 +11,10 @@ import { nonEmpty, oneOf, realRuntime, setting, shell, shellWord, integer, visib
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "../../../server/config/settings.js";
 import { partOfMemory } from "../../../server/config/state-limits.js";
+import { refuseMisspeltVariables } from "../../../server/config/sources.js";
+import { WrongDirectoryError } from "../../../server/identity/identity-file.js";
 import { misplacedIn } from "../../../server/identity/misplaced.js";
-import { addCommand, readFlags, warn } from "../command.js";
+import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUpInTerminal, onStop } from "../signals.js";
 import { ClusterSupervisor, type Report } from "./cluster-supervisor.js";
@@ -63,7 +65,12 @@ const clusterFlags = {
     "<name>",
     `consensus algorithm (default: that of the existing data, or ${DEFAULT_ENGINE})`,
   ),
-  logLevel: nodeSettings.logLevel,
+  logLevel: setting(
+    nodeSettings.logLevel,
+    undefined,
+    "<level>",
+    "log level of the nodes (default: that of the last run, or info)",
+  ),
 };
 
 export function clusterCommand(program: Command, outside: Outside): void {
@@ -72,18 +79,16 @@ export function clusterCommand(program: Command, outside: Outside): void {
   );
 }
 
-/**
- * Divides the machine's memory among the nodes, unless the user has set their limit. It then returns no flag, because a
- * flag would override the user's environment variable.
- */
-function memoryFlags(allNodes: number, { environment }: Outside): string[] {
-  if (environment["KVRAFT_MAX_MEMORY_BYTES"]) return [];
-  return [`--max-memory-bytes=${partOfMemory(realRuntime(), allNodes)}`];
+/** Divides the machine's memory among the nodes, unless the user's environment sets their limit. */
+function memoryOfEach(allNodes: number, { environment }: Outside): number | undefined {
+  return environment["KVRAFT_MAX_MEMORY_BYTES"] ? undefined : partOfMemory(realRuntime(), allNodes);
 }
 
 async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside): Promise<number> {
   const { dataDir, from } = flags;
   const report: Report = (event, text) => outside.out(visible(json ? `${JSON.stringify(event)}\n` : `${text}\n`));
+  // The nodes inherit the environment.
+  refuseMisspeltVariables(outside.environment);
   if (from !== undefined) {
     // Only a copy needs the code of a store in this process.
     const { copyStore } = await import("./copy.js");
@@ -92,8 +97,8 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     const copied = `copied ${keys} ${keys === 1 ? "key" : "keys"} from ${from} to ${dataDir}`;
     report({ event: "copied", from, keys }, `${copied}; leave out --from at the next start`);
   }
-  warnOfMisplacedData(dataDir, outside);
-  const plans = await prepareDirectory(flags, (warning) => warn(outside, warning));
+  refuseMisplacedData(dataDir);
+  const plans = await prepareDirectory(flags);
   const rescue = new Rescue(dataDir, report);
   const stopping = new AbortController();
   let end: (outcome: number | Error) => void = () => {};
@@ -116,8 +121,8 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   // if the nodes' files are gone, so that their memory is the last copy of the data.
   const onLastCopy = (): void => rescue.offer((clusters[0] as ClusterSupervisor).plan);
   const hooks = { report, onLastCopy, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
-  const nodeFlags = memoryFlags(plans.flatMap(({ nodes }) => nodes).length, outside);
-  const clusters = plans.map((plan) => new ClusterSupervisor(plan, hooks, nodeFlags));
+  const memoryBytes = memoryOfEach(plans.flatMap(({ nodes }) => nodes).length, outside);
+  const clusters = plans.map((plan) => new ClusterSupervisor(plan, hooks, memoryBytes));
   // If this process exits abruptly, kill the nodes so that none is orphaned.
   process.on("exit", () => clusters.forEach((cluster) => cluster.kill()));
   process.on("exit", () => rescue.close());
@@ -180,18 +185,17 @@ function etcdctlText(dataDir: string, nodes: readonly Planned[], environment: Ou
   return `or with etcd's client: ${login} ${etcdctl} --endpoints=${endpoints.join(",")} put greeting hello\n`;
 }
 
-/** The nodes warn of this too, but only in their log files. */
-function warnOfMisplacedData(dataDir: string, outside: Outside): void {
+/** The nodes would refuse too, but only after this command has written its files. @throws WrongDirectoryError */
+function refuseMisplacedData(dataDir: string): void {
   // A sharded store keeps its first cluster in g1/.
   const places = ["node-1", join("g1", "node-1")];
   if (places.some((place) => existsSync(join(dataDir, place)))) return;
   for (const place of places) {
     const found = misplacedIn(dataDir, place);
     if (found === undefined) continue;
-    warn(
-      outside,
-      `the cluster starts empty; to use the node's files in ${found}, they must lie in ${join(dataDir, place)}`,
+    const remedy = `to use the node's files in ${found}, they must lie in ${join(dataDir, place)}`;
+    throw new WrongDirectoryError(
+      `the cluster would start empty; ${remedy}. For a new cluster, use another --data-dir`,
     );
-    return;
   }
 }

@@ -18,7 +18,7 @@ import { resolveCluster, resolveNode } from "../../../server/config/config.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_ENGINE, DEFAULT_GROUP } from "../../../server/config/settings.js";
-import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../server/config/settings.js";
+import type { EngineName, LogLevel, NodeAddress } from "../../../server/config/settings.js";
 import { readConfigFile } from "../../../server/config/sources.js";
 import {
   checkUnlocked,
@@ -30,7 +30,7 @@ import {
 } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
 import { checkFit, engineOfData, findNodes } from "./found-data.js";
-import { lostSettingsWarning } from "./lost-settings.js";
+import { checkFixedSettings, keptSettingsIn } from "./node-settings.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
 export const HOST = "127.0.0.1";
@@ -56,7 +56,7 @@ export interface ClusterFlags {
   readonly port: number;
   readonly etcdPort: number | undefined;
   readonly engine: EngineName | undefined;
-  readonly logLevel: LogLevel;
+  readonly logLevel: LogLevel | undefined;
 }
 
 /** A node with all its ports. Until it is probed, a port of 0 stands for any free one. */
@@ -75,11 +75,9 @@ export interface Plan {
   /** All members, or null while they are the nodes with which the cluster began. */
   readonly roster: Roster | null;
   readonly engine: EngineName;
-  readonly logLevel: LogLevel;
+  /** Replaces the level in each node's file, unless it is undefined. */
+  readonly logLevel: LogLevel | undefined;
 }
-
-/** Gets the warning that the configuration file of node `id` has lost settings. */
-type OnLostSettings = (warning: string, id: number) => void;
 
 export const nodeFile = (directory: string, id: number): string => join(directory, `node-${id}.json`);
 const directoryOf = (dataDir: string, group: string | undefined): string =>
@@ -89,7 +87,7 @@ const groupName = (index: number): string => `g${index + 1}`;
 /**
  * Creates or updates the data directory, and returns its clusters. The first one is for clients. @throws ConfigError
  */
-export async function prepareDirectory(flags: ClusterFlags, onLost?: OnLostSettings): Promise<readonly Plan[]> {
+export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Plan[]> {
   const { dataDir, etcdPort } = flags;
   // A directory without a configuration may still hold nodes' data, from `kvraft restore` or from --from.
   const isConfigured = existsSync(join(dataDir, CLUSTER_FILE));
@@ -106,6 +104,7 @@ export async function prepareDirectory(flags: ClusterFlags, onLost?: OnLostSetti
     if (plan.roster === null) {
       checkFit(found, { flags, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew: !isConfigured });
     }
+    for (const { id } of plan.nodes) checkFixedSettings(nodeFile(plan.directory, id), pathsOf(plan));
     wanted.push(plan);
   }
 
@@ -119,7 +118,7 @@ export async function prepareDirectory(flags: ClusterFlags, onLost?: OnLostSetti
 
   await makeDirectories(dataDir, groups);
   // The first cluster goes last, because it writes the cluster.json at the top.
-  for (const plan of plans.toReversed()) writePlan(plan, onLost);
+  for (const plan of plans.toReversed()) writePlan(plan);
   return plans;
 }
 
@@ -244,12 +243,16 @@ function writeJson(file: string, value: object): void {
   retrying.renameSync(`${file}.new`, file);
 }
 
-/** Writes the configuration files of a cluster's nodes and clients. */
-export function writePlan(plan: Plan, onLost?: OnLostSettings): void {
+/** Returns the paths in a node's configuration file, which are relative to that file. */
+function pathsOf({ group }: Plan): { dataDir: string; secretFile: string } {
+  return { dataDir: ".", secretFile: group === undefined ? SECRET_FILE : `../${SECRET_FILE}` };
+}
+
+/** Writes the configuration files of a cluster's nodes and clients. Settings that were added to a node's file stay. */
+export function writePlan(plan: Plan): void {
   const { group, directory, roster, engine, logLevel } = plan;
   const all = addressesOf(plan);
-  // Paths in a configuration file are relative to that file.
-  const secretFile = group === undefined ? SECRET_FILE : `../${SECRET_FILE}`;
+  const { dataDir, secretFile } = pathsOf(plan);
   // Once the members have changed, a node that loses its data must wait to be replaced, and not found a cluster with
   // the present members. A sole member has no cluster to wait for.
   const mustJoin = roster !== null && all.length > 1;
@@ -257,19 +260,17 @@ export function writePlan(plan: Plan, onLost?: OnLostSettings): void {
   for (const { id, host, port, httpPort, etcdPort } of plan.nodes) {
     // While a member is being replaced, the roster may have another address for its id than the one at which it runs.
     const nodes = all.map((node) => (node.id === id ? { id, host, port } : node));
-    const settings = {
+    const file = nodeFile(directory, id);
+    const defaults = { myid: id, nodes, dataDir, secretFile, closeTimeout: CLOSE_TIMEOUT_MS };
+    writeJson(file, {
+      ...defaults,
+      ...keptSettingsIn(file),
       ...(mustJoin && { join: true }),
       engine,
       httpPort,
       ...(etcdPort !== undefined && { etcdPort }),
-      closeTimeout: CLOSE_TIMEOUT_MS,
-      logLevel,
-    };
-    const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
-    const file = nodeFile(directory, id);
-    const warning = lostSettingsWarning(file, config);
-    writeJson(file, config);
-    if (warning !== undefined) onLost?.(warning, id);
+      ...(logLevel !== undefined && { logLevel }),
+    });
   }
 
   if (roster === null) {
