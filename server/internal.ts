@@ -2,4 +2,5 @@
 
 export * from "./index.js";
 export { CLIENT_OPTIONS } from "./client/options.js";
+export { withConfigErrors } from "./config/error.js";
 export { STORE_OPTIONS } from "./open-store.js";

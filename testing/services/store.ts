@@ -9,9 +9,8 @@ import * as unstorage from "../../adapters/unstorage.js";
 import * as main from "../../index.js";
 import { facadeOf, withDefaultTimeout, type Clerk } from "../../kvraft/internal.js";
 import { checkOptions, checkSettingNames, Internal, poll, type Runtime } from "../../runtime/index.js";
-import { CLIENT_OPTIONS } from "../../server/client/options.js";
-import { withConfigErrors } from "../../server/config/error.js";
 import * as server from "../../server/index.js";
+import { CLIENT_OPTIONS, withConfigErrors } from "../../server/internal.js";
 import type { Endpoint } from "../network/index.js";
 import { refusingView, type View } from "./view.js";
 

@@ -25,7 +25,8 @@ describe.each([
   });
 
   test("opens with one warning if it exists", async () => {
-    const [source, dataDir] = [scratch(), join(scratch(), path)];
+    const source = scratch();
+    const dataDir = join(scratch(), path);
     await using earlier = await openStore({ dataDir: source });
     await earlier.put("kept", "yes");
     await earlier.close();

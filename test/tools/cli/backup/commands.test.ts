@@ -267,7 +267,8 @@ test("--keep removes the oldest backups by number, only its own, and none after 
 });
 
 test.each(["kvraft", "etcd"])("--keep removes no backup of another cluster, in the format %s", async (format) => {
-  const [dir, dataDir] = [scratch(), scratch()];
+  const dir = scratch();
+  const dataDir = scratch();
   const backUp = () => kvraft(["backup", dir, "--keep", "2", "--format", format, "--data-dir", dataDir]);
   await kvraft(["put", "orders/7", "paid", "--data-dir", dataDir]);
   for (let i = 0; i < 3; i++) expect((await backUp()).err).not.toContain("another cluster");
