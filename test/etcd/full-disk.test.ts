@@ -21,3 +21,11 @@ test("a full disk raises NOSPACE, and a delete clears it", async () => {
   await until(10_000, "the alarm clears", async () => (await alarms()) === undefined);
   expect(await put(0)).toHaveProperty("header");
 });
+
+test("a full store grants a lease and a lock, but takes no other key on that lease", async () => {
+  const nodes = await EtcdNodes.start(1, { maxKeys: 1 });
+  await nodes.post(1, "kv/put", { key: btoa("k") });
+  const { ID: lease } = await nodes.post(1, "lease/grant", { TTL: 60 });
+  expect(await nodes.post(1, "lock/lock", { name: btoa("door"), lease })).toHaveProperty("key");
+  expect(await nodes.post(1, "kv/put", { key: btoa("more"), lease })).toMatchObject({ code: 8 });
+});

@@ -95,6 +95,17 @@ test("a command keeps the store's engine, limits and cluster version", async () 
   await expect((await share(dataDir, options)).touch("a", 1000)).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
 });
 
+test("a full store grants locks to a command and to an application, and keeps its limit", async () => {
+  const dataDir = scratch();
+  const first = await share(dataDir, { maxKeys: 1 });
+  await first.put("a", "1");
+  await first.close();
+  await holdLock(dataDir);
+  const kv = await share(dataDir, { maxKeys: 1 });
+  for (const name of ["one", "two"]) await kv.lock(name);
+  await expect(kv.put("b", "1")).rejects.toThrow("(limit: 1)");
+});
+
 test("a command hands the directory to an application, and keeps its lock", async () => {
   const dataDir = scratch();
   const command = await holdLock(dataDir);

@@ -28,7 +28,7 @@ function calledByUser({ name, handlers }: Service): Service {
 }
 
 /** Starts one server, for clerks that differ in their distance and their wall clocks. */
-export function oneServer(runtime: Runtime, options: Pick<KVServerOptions, "guard" | "config"> = {}): OneServer {
+export function oneServer(runtime: Runtime, options: Partial<KVServerOptions> = {}): OneServer {
   const { clock, random } = runtime;
   const network = new Network(runtime);
   let count = 0;

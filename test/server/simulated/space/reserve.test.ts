@@ -8,7 +8,9 @@ import { OpKind } from "../../../../kvraft/commands.js";
 import { StepKind } from "../../../../kvraft/etcd-commands.js";
 import { reserveShareOf, ReserveShare } from "../../../../kvraft/server/reserve-shares.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
-import { seedsOf } from "../../../harness/runner/depth.js";
+import { simulate } from "../../../../sim/index.js";
+import { SEED, seedsOf } from "../../../harness/runner/depth.js";
+import { oneServer } from "../../../harness/sim/distant-clerks.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 import { shardedStory } from "../../../harness/sim/sharded-nodes.js";
 
@@ -99,6 +101,18 @@ describe.each(ENGINE_NAMES)("with %s", (engine) => {
     ),
   );
 });
+
+test("under backpressure, every lock gets the reserve and no put does", () =>
+  simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
+    const limits = { valueBytes: 1000, stateBytes: Infinity, keys: 10 };
+    const server = oneServer(runtime, { limits, maxPendingBytes: 50 });
+    const clerks = range(30).map(() => server.clerk({ delayMs: 0 }));
+    const puts = clerks.flatMap((clerk, i) => range(3).map((j) => clerk.put(`events/${i}/${j}`, "x".repeat(60))));
+    const locks = clerks.map((clerk, i) => clerk.lock(`door ${i}`));
+    const [stored, held] = await Promise.all([countOk(puts), countOk(locks)]);
+    expect(held).toBe(30);
+    expect(stored).toBeLessThanOrEqual(10);
+  }));
 
 test("a store that is far above a lowered limit has a reserve", () =>
   withNodes(
