@@ -106,3 +106,15 @@ test.each(["in memory", "on disk"])("fake timers do not hold up that wait: %s", 
   await kv.transaction((tx) => takeOne(tx, "t/lamps"));
   expect(await kv.get("t/lamps")).toBe("-1");
 });
+
+test("nor do they hide that a function conflicts with itself", async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  await using kv = await openStore();
+  const bill = kv.transaction(async (tx) => {
+    await tx.get("t/number");
+    await kv.increment("t/number");
+    tx.put("t/invoice", "new");
+  });
+  await expect(bill).rejects.toThrow('writes "t/number" through the Clerk');
+});
