@@ -8,6 +8,10 @@ export type KeyedStep = Extract<WriteOp | TransactionStep, readonly [kind: numbe
 
 /** For a transaction, this returns the steps of both branches. A command on a lease has none. */
 export function keyedStepsOf(op: WriteOp): readonly KeyedStep[] {
-  if (op[0] === OpKind.transaction) return stepsIn(op);
+  if (op[0] === OpKind.transaction) {
+    // A transaction's commit has one branch, which needs no copy.
+    const [, , then, otherwise] = op;
+    return otherwise.length === 0 ? then : stepsIn(op);
+  }
   return typeof op[OpAt.key] === "string" ? [op as KeyedStep] : [];
 }

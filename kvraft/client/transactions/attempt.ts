@@ -52,7 +52,7 @@ export class Attempt implements Transaction {
   }
 
   /** Returns false if the transaction must run again. */
-  async commit(): Promise<boolean> {
+  commit(): boolean | Promise<boolean> {
     const reads = this.#reads;
     const writes = this.#writes.all;
     // A read-only transaction needs no commit, because all its reads saw one revision.
@@ -61,7 +61,7 @@ export class Attempt implements Transaction {
       return true;
     }
 
-    return await commit(this.#host, reads.keyConditions, reads.rangeConditions(), writes);
+    return commit(this.#host, reads.keyConditions, reads.rangeConditions(), writes);
   }
 
   /** Makes all further reads and writes of this attempt throw. */
