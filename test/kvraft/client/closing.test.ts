@@ -54,6 +54,7 @@ test.each(["a Clerk", "a pool"].flatMap((what) => Object.keys(LIMITS).map((limit
       await expect(kv.put("k", "later")).rejects.toMatchObject({ code: "CLOSED" });
       await clock.sleep(60_000);
       expect(tap.calls.length).toBe(sentCount);
+      expect(tap.calls.map(({ method }) => method)).not.toContain("KVServer.EndSession");
       const { entries } = await makeClerk(cluster.clientEnds(), { runtime }).list("");
       expect(entries.map(({ value }) => value)).toEqual(["first"]);
       await kv.close();

@@ -99,7 +99,7 @@ describe.each(Object.keys(HOLDERS))("closing under %s", (kind) => {
       const pool = new Clerks(cluster.clientEnds(), { runtime });
       const kv = pool.make();
       await hold(kv, kind, forever, { ttlMs });
-      await clock.sleep(expectedMs === 0 ? 0 : 2000);
+      await clock.sleep(expectedMs === 0 ? 0 : 1000);
       const beganAt = clock.now();
       const [heldMs, waitedMs] = await Promise.all([
         untilFree(makeClerk(cluster.clientEnds(), { runtime }), clock),
