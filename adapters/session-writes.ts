@@ -17,7 +17,7 @@
 // order.
 
 import type { Entry, TxnOp } from "../kvraft/internal.js";
-import { hasCode } from "./error-codes.js";
+import { hasCode, isOutage } from "./error-codes.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 
 /** A day, which outlasts any request. */
@@ -76,7 +76,12 @@ async function replaceByMarker(keys: PrefixedKeys, id: string): Promise<void> {
 
 async function saveThroughWrapper(keys: PrefixedKeys, id: string, text: string, ttlMs: number): Promise<boolean> {
   await keys.put(id, text, ttlMs);
-  if (!(await hasMarker(keys, id))) return true;
+  // The write has happened, so an error of this read would mislead. Reads hide a destroyed session in any case.
+  const isDestroyed = await hasMarker(keys, id).catch((error: unknown) => {
+    if (isOutage(error) || hasCode(error, "CLOSED", "STOPPED")) return false;
+    throw error;
+  });
+  if (!isDestroyed) return true;
   await keys.delete(id);
   return false;
 }

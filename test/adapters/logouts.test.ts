@@ -127,6 +127,13 @@ test.for(["STORE_FULL", "DISK_FULL"])("a logout works if its marker is refused w
   expect(await keysOf(kv)).toEqual([]);
 });
 
+test("a save through a wrapper succeeds if the Clerk closes during its write", async () => {
+  const kv = await openStore();
+  const saving = sessionsOf({ ...kv }).set("id", SESSION);
+  await kv.close();
+  await expect(saving).resolves.toBeUndefined();
+});
+
 test("a logout reports any other failure", async () => {
   await using kv = await openStore();
   vi.spyOn(kv, "compare").mockRejectedValue(new KvraftError("TIMEOUT", "too slow"));
