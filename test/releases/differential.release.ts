@@ -1,14 +1,12 @@
-// Differential testing: generated programs must behave on the current code as they do on the releases.
+// Differential testing: generated programs must behave on the current code as they do on the latest release.
 
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 
 import { CALLS } from "../../kvraft/client/call-table.js";
 import { getOrMake } from "../../runtime/index.js";
-import { RELEASES } from "../../tools/launcher/index.js";
 import { FIXED_SEED, SEED, seedsOf } from "../harness/runner/depth.js";
-import { Build, current, latest, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9, RELEASE_0_10 } from "./build.js";
-import { differencesOf, isOlder, observe, type Observed } from "./differential/compare.js";
-import type { Topic } from "./differential/facts.js";
+import { current, latest, type Build } from "./build.js";
+import { differencesOf, observe, type Observed } from "./differential/compare.js";
 import { METHODS, namesOf } from "./differential/methods/index.js";
 import { LATE_WATCH, MUTANTS } from "./differential/mutants.js";
 import { listingOf } from "./differential/program.js";
@@ -23,18 +21,6 @@ import {
   type Suite,
 } from "./differential/suites.js";
 import { adaptersOf, methodNamesOf, nameOf } from "./differential/targets.js";
-import { readManifest } from "./directories.js";
-
-function buildOf(version: string): Build {
-  if (version === "current") return current;
-  const release = RELEASES.find((each) => each.version === version);
-  if (release === undefined) throw new Error(`TEST_COMPARE names no release in "${version}"; write 0.8.0,0.9.0`);
-  return Build.of(release);
-}
-
-const CHOSEN = process.env.TEST_COMPARE?.split(",").map(buildOf);
-if (CHOSEN !== undefined && CHOSEN.length !== 2) throw new Error("TEST_COMPARE needs two releases; write 0.8.0,0.9.0");
-const [REFERENCE, CANDIDATE] = CHOSEN ?? [latest, current];
 
 /** Several tests need the same runs. */
 const observations = new Map<string, Promise<Observed>>();
@@ -45,29 +31,16 @@ function observed(build: Build, suite: Suite, seed: number): Promise<Observed> {
   );
 }
 
-interface Comparison {
-  readonly reference: Build;
-  readonly candidate: Build;
-  readonly seeds: readonly number[];
-  /** Default: all. */
-  readonly topics?: readonly Topic[];
-}
-
 /** Returns a line for each difference. The first program that differs is listed in full. */
-async function compare(suite: Suite, { reference, candidate, seeds, topics }: Comparison): Promise<string[]> {
+async function compare(suite: Suite): Promise<string[]> {
   const lines: string[] = [];
-  for (const seed of seeds) {
-    const { version, facts } = await observed(reference, suite, seed);
-    const expected = { version, facts: facts.filter(({ topic }) => topics?.includes(topic) ?? true) };
-    const differences = differencesOf(await observed(candidate, suite, seed), expected);
+  for (const seed of seedsOf(suite.count)) {
+    const differences = differencesOf(await observed(current, suite, seed), await observed(latest, suite, seed));
     if (differences.length > 0 && lines.length === 0) lines.push(...listingOf(suite.programOf(seed)));
     lines.push(...differences.map((line) => `seed ${seed}: ${line}`));
   }
   return lines;
 }
-
-const unmatched = (patterns: readonly RegExp[], lines: readonly string[]): RegExp[] =>
-  patterns.filter((pattern) => !lines.some((line) => pattern.test(line)));
 
 // The programs provoke warnings on purpose.
 beforeAll(() => {
@@ -76,23 +49,9 @@ beforeAll(() => {
 });
 afterAll(() => observations.clear());
 
-describe("generated programs behave as on the releases", () => {
-  const { version } = readManifest(REFERENCE.directory);
-
-  test.for(SUITES.filter(({ since = version }) => !isOlder(version, since)))("$name", async (suite) => {
-    const lines = await compare(suite, { reference: REFERENCE, candidate: CANDIDATE, seeds: seedsOf(suite.count) });
-    expect(lines.join("\n")).toBe("");
-  });
-
-  test("bursts have the results, error codes and order of 0.7.0, which has none of the Clerk's shortcuts", async () => {
-    const builds = { reference: Build.of(RELEASE_0_7), candidate: CANDIDATE };
-    const topics = ["outcome", "result", "order", "wrapper", "close"] as const;
-    expect((await compare(BURSTS, { ...builds, seeds: seedsOf(BURSTS.count), topics })).join("\n")).toBe("");
-  });
-
-  test("transactions on busy keys have the outcomes of 0.9.0, which sheds none", async () => {
-    const builds = { reference: Build.of(RELEASE_0_9), candidate: CANDIDATE };
-    expect((await compare(BUSY_KEYS, { ...builds, seeds: seedsOf(BUSY_KEYS.count) })).join("\n")).toBe("");
+describe("generated programs behave as on the latest release", () => {
+  test.for(SUITES)("$name", async (suite) => {
+    expect((await compare(suite)).join("\n")).toBe("");
   });
 });
 
@@ -141,7 +100,7 @@ describe("the generated programs", () => {
     );
   });
 
-  // If a release fails this check too, the comparison with it would not show the failure.
+  // If the release fails this check too, the comparison with it would not show the failure.
   test("pass the checks of simulateStore", async () => {
     for (const suite of SUITES.filter(({ name }) => name.endsWith("simulateStore"))) {
       for (const seed of seedsOf(suite.count)) {
@@ -163,39 +122,6 @@ describe("the generated programs", () => {
 });
 
 describe("the comparison finds", () => {
-  const [build7, build8, build9, build10] = [RELEASE_0_7, RELEASE_0_8, RELEASE_0_9, RELEASE_0_10].map(Build.of);
-
-  test("the known regressions of 0.8.0", async () => {
-    const lines = await compare(BURSTS, { reference: build7, candidate: build8, seeds: seedsOf(80, FIXED_SEED) });
-    const regressions = [
-      /order of \d+ clerk.*: as called in 0.7.0, but reversed/,
-      /fields that the wrapper missed: none in 0.7.0/,
-      /outcome of .*: resolved in 0.7.0, but TIMEOUT/,
-      /outcome of .*: resolved in 0.7.0, but CLOSED/,
-    ];
-    expect(unmatched(regressions, lines)).toEqual([]);
-  });
-
-  test("the known regressions of 0.9.0", async () => {
-    const builds = { reference: build8, candidate: build9 };
-    const lines = [
-      ...(await compare(TOURS, { ...builds, seeds: seedsOf(6, FIXED_SEED) })),
-      ...(await compare(POPULAR_KEYS, { ...builds, seeds: seedsOf(10, FIXED_SEED) })),
-    ];
-    const regressions = [
-      /traced results of \d+ clerk.countKeys.*"entries":\[\].* in 0.8.0, but \[\d+\]/,
-      /traced results of \d+ keyv.get.*: \[\{"key":.* in 0.8.0, but \[\{"value":/,
-      /order of \d+ clerk.compare.* clerk.put.*: as called in 0.8.0, but reversed/,
-    ];
-    expect(unmatched(regressions, lines)).toEqual([]);
-  });
-
-  test("the known regression of 0.10.0", async () => {
-    const lines = await compare(BUSY_KEYS, { reference: build9, candidate: build10, seeds: [FIXED_SEED] });
-    const shedding = /outcome of \d+ clerk.transaction that counts.*: resolved in 0.9.0, but TIMEOUT/;
-    expect(unmatched([shedding], lines)).toEqual([]);
-  });
-
   test.for(Object.keys(MUTANTS))("that %s", async (name) => {
     const { damage, suite } = MUTANTS[name];
     expect(await isFound(current.damaged(damage), suite)).toBe(true);

@@ -1,16 +1,22 @@
-// The public surface of a build, apart from its types, as a set of lines such as "flag: kvraft put --ttl <value>". A
-// later build is compatible if it has every line of the release.
+// The documented surface of a build, as a set of lines such as "flag: kvraft put --ttl <value>". A later build is
+// compatible if it has every line of the release.
 import { readFileSync } from "node:fs";
+
+import ts from "@typescript/typescript6";
 
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
 import { LIMIT, makeLeader, MixedCluster, statuses, takeSnapshots, WAIT_MS } from "./cluster.js";
+import { compile } from "./compile.js";
+import { examplesOf, pagesOf } from "./manual.js";
 
-export async function surfaceOf(build: Build): Promise<Set<string>> {
-  const manual = textOf(build.files("docs", /\.md$/));
+/** `documenting` is the build whose manual and examples decide which exports count. */
+export async function surfaceOf(build: Build, documenting: Build): Promise<Set<string>> {
+  const manual = [...pagesOf(build).values()].join("\n");
   const [commands, node] = await Promise.all([commandsOf(build, []), nodeSurfaceOf(build, manual)]);
   return new Set([
-    ...exportsOf(build),
+    ...exportsOf(build, shownWordsOf(documenting)),
+    ...errorClassesOf(build),
     ...documentedNamesOf(build, manual),
     ...commands,
     ...node,
@@ -23,21 +29,38 @@ const textOf = (files: readonly string[]): string => files.map((file) => readFil
 /** Returns the first group of each match. */
 const captures = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map((match) => match[1]!);
 
-/** Lists the exports at run time with their members and base classes, because callers test errors with `instanceof`. */
-function* exportsOf(build: Build): Iterable<string> {
-  for (const specifier of build.declarations.keys()) {
-    const exported = Object.entries(build.load(specifier));
-    for (const [name, value] of exported) {
-      yield `export: ${typeof value} ${name} of ${specifier}`;
-      if (typeof value === "object" && value !== null && !Array.isArray(value)) {
-        yield* Object.keys(value).map((key) => `member: ${name}.${key}`);
-      }
-      if (typeof value !== "function") continue;
-      for (const [baseName, base] of exported) {
-        if (typeof base === "function" && base.prototype !== undefined && value.prototype instanceof base) {
-          yield `base class: ${name} extends ${baseName}`;
-        }
-      }
+/** Returns the words in the manual's code font and code blocks, and in the examples. */
+function shownWordsOf(build: Build): Set<string> {
+  const printed = [...pagesOf(build).values()].flatMap((page) => page.match(/```[^]*?```|`[^`]+`/g) ?? []);
+  return new Set([...printed, ...examplesOf(build).values()].join(" ").match(/\w+/g));
+}
+
+/** Lists the exported values and types whose names are among `shownWords`. */
+function* exportsOf(build: Build, shownWords: ReadonlySet<string>): Iterable<string> {
+  const program = compile([...build.declarations.values()]);
+  const checker = program.getTypeChecker();
+  const isDeprecated = (symbol: ts.Symbol): boolean => {
+    const declared = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+    return [symbol, declared].some((each) => each.getJsDocTags().some(({ name }) => name === "deprecated"));
+  };
+  for (const [specifier, file] of build.declarations) {
+    const values = build.load(specifier);
+    for (const symbol of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)!)!)) {
+      const { name } = symbol;
+      if (!shownWords.has(name) || isDeprecated(symbol)) continue;
+      yield `export: ${name in values ? typeof values[name] : "type"} ${name} of ${specifier}`;
+    }
+  }
+}
+
+/** Lists the exported errors with their base classes, because callers test them with `instanceof`. */
+function* errorClassesOf(build: Build): Iterable<string> {
+  const exported = [...build.declarations.keys()].flatMap((specifier) => Object.entries(build.load(specifier)));
+  const errors = exported.filter(([, value]) => typeof value === "function" && value.prototype instanceof Error);
+  for (const [name, value] of errors) {
+    yield `error class: ${name}`;
+    for (const [baseName, base] of errors) {
+      if (value.prototype instanceof base) yield `base class: ${name} extends ${baseName}`;
     }
   }
 }
@@ -92,7 +115,7 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
   });
   await cluster.crash();
   // Any node may lead the system group. Its followers have the same fields as those of the other groups.
-  // `slowStoreMs` appears only if a follower happens to be slow, so the check of the declarations has to cover it.
+  // `slowStoreMs` appears only if a follower happens to be slow.
   return lines.filter((line) => !line.includes("system.followers[]") && !line.endsWith(".slowStoreMs"));
 }
 

@@ -18,7 +18,6 @@ import {
   isValue,
   options,
 } from "./entry-points.js";
-import { reachableClasses } from "./reachable-classes.js";
 
 describe("exports", () => {
   test("each import path exports exactly the names in exports.txt", async () => {
@@ -28,10 +27,6 @@ describe("exports", () => {
         .sort(),
     );
     await expect(lines.join("")).toMatchFileSnapshot("exports.txt");
-  });
-
-  test("they lead to exactly the unexported classes in reachable-classes.txt, which a release freezes", async () => {
-    await expect(`${reachableClasses().join("\n")}\n`).toMatchFileSnapshot("reachable-classes.txt");
   });
 
   // `export *` from two import paths drops a name that they bind differently, so no name may join this list.

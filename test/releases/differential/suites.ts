@@ -11,8 +11,6 @@ import type { Program } from "./program.js";
 export interface Suite {
   readonly name: string;
   readonly count: number;
-  /** The first release on which the programs run, if some releases lack what they call. */
-  readonly since?: string;
   readonly programOf: (seed: number) => Program;
 }
 
@@ -27,7 +25,7 @@ export const BUSY_KEYS = suite(busyKeys, "makeClerk", byDepth(4, 20));
 export const REAL_TOURS = suite(tour, "openStore", byDepth(6, 50));
 export const IMPATIENT_TOURS = suite(tour, "simulated openStore", byDepth(4, 20));
 
-const edgesOn = (host: Program["host"]): Suite => ({ ...suite(edges, host, byDepth(2, 10)), since: "0.11.0" });
+const edgesOn = (host: Program["host"]): Suite => suite(edges, host, byDepth(2, 10));
 
 export const EDGES = edgesOn("connect");
 

@@ -4,7 +4,7 @@ import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import type { Build } from "../build.js";
-import { ADAPTERS, DAY_MS, type Targets } from "./methods/method.js";
+import { ADAPTERS, DAY_MS, isMarker, type Targets } from "./methods/method.js";
 import { TIMEOUT_MS, type Program } from "./program.js";
 
 const ENTRY_FIELDS = ["key", "value", "version", "created", "modified"];
@@ -21,6 +21,8 @@ export function wrap(clerk: Clerk, wrapper: Program["wrapper"], missingFields: S
   for (const name of ["get", "read", "entry", "put", "delete", "touch", "increment"]) {
     const original = clerk[name].bind(clerk);
     methods[name] = async (key: string, ...rest: unknown[]) => {
+      // On a wrapped Clerk a marker takes a write of its own, which would shift all later revisions.
+      if (name === "put" && isMarker(key)) return undefined;
       // The Clerk's own keys stay, because `list` and the other methods are not wrapped.
       const result = await original(key.replace(ADAPTER_FOLDER, "$1/tenant-"), ...rest);
       if (name !== "entry" || result === null) return result;

@@ -70,16 +70,14 @@ function surround(random: Random, call: Call): Call[] {
   return [...before, call, ...after];
 }
 
+const WITHOUT_ON_REVISION = /^clerk\.(countKeys|elect|follow|lease|lock|observe|semaphore|tryLock|watch|withLock)\b/;
+
 /** Gives a call a rare option, or makes it fail before it is sent. */
 function vary(random: Random, call: Call): Call {
-  const variations: Partial<Call>[] = [
-    { callback: "onRevision" },
-    { callback: "onRevision" },
-    { callback: "onRevison" },
-    { timeoutMs: 0 },
-    { timeoutMs: -1 },
-    { key: LONE_SURROGATE },
-  ];
+  const variations: Partial<Call>[] = [{ timeoutMs: 0 }, { timeoutMs: -1 }, { key: LONE_SURROGATE }];
+  if (!WITHOUT_ON_REVISION.test(call.method)) {
+    variations.push({ callback: "onRevision" }, { callback: "onRevision" }, { callback: "onRevison" });
+  }
   if (METHODS[call.method].kind === "read") variations.push({ abortAfterMs: 0 });
   return { ...call, ...pick(random, variations) };
 }

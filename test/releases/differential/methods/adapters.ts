@@ -2,7 +2,7 @@
 
 import { promisify } from "node:util";
 
-import { BRIEF_MS, bytesOf, collect, compound, DAY_MS, expiring, HOUR_MS } from "./method.js";
+import { BRIEF_MS, bytesOf, collect, compound, DAY_MS, expiring, HOUR_MS, isMarker } from "./method.js";
 import { read, solo, write, type Methods, type Targets } from "./method.js";
 
 const KEYV: Methods = {
@@ -70,6 +70,26 @@ const sessionFor = (user: string, hours: number) => ({
   user,
 });
 
+/**
+ * Calls a method that ends sessions, and deletes their markers, because the programs reuse ids and list all keys. If
+ * the build has left no marker, a stand-in keeps the later revisions and versions equal.
+ */
+async function endSessions(targets: Targets, name: string, ...args: unknown[]): Promise<unknown> {
+  const { other } = targets;
+  const result = await callSessions(targets, name, ...args);
+  const markers = (await collect(other.scan("sessions/"))).map(({ key }) => key).filter(isMarker);
+  const standIns = markers.length === 0 ? ["stand-in"] : [];
+  await other.compare(
+    [],
+    ["ended", ...standIns].map((key) => ["put", key, ""]),
+  );
+  await other.compare(
+    [],
+    [...markers, ...standIns].map((key) => ["delete", key]),
+  );
+  return result;
+}
+
 const SESSIONS: Methods = {
   "sessions.get": read((targets, { key }) => callSessions(targets, "get", key)),
   "sessions.set": write((targets, { key, value }) => callSessions(targets, "set", key, sessionOf(value))),
@@ -77,16 +97,16 @@ const SESSIONS: Methods = {
     callSessions(targets, "set", key, sessionFor(value, 2)),
   ),
   "sessions.set with a past date": solo((targets, { key, value }) =>
-    callSessions(targets, "set", key, sessionFor(value, -1)),
+    endSessions(targets, "set", key, sessionFor(value, -1)),
   ),
-  "sessions.destroy": write((targets, { key }) => callSessions(targets, "destroy", key)),
+  "sessions.destroy": solo((targets, { key }) => endSessions(targets, "destroy", key)),
   "sessions.touch": compound((targets, { key, value }) => callSessions(targets, "touch", key, sessionOf(value))),
   "sessions.touch with a date": solo((targets, { key, value }) =>
     callSessions(targets, "touch", key, sessionFor(value, 5)),
   ),
   "sessions.length": solo((targets) => callSessions(targets, "length")),
   "sessions.all": solo((targets) => callSessions(targets, "all")),
-  "sessions.clear": solo((targets) => callSessions(targets, "clear")),
+  "sessions.clear": solo((targets) => endSessions(targets, "clear")),
 };
 
 const LIMITER: Methods = {

@@ -67,8 +67,7 @@ const DEFAULTS: Methods = {
     const set = promisify(store.set.bind(store));
     const changed = { cookie: {}, user: value };
     await set(key, { cookie: {} });
-    // Releases before 0.13.0 lack the method, which must leave the same entry as their `set`.
-    await (store.compareAndSet ? promisify(store.compareAndSet)(key, key, changed) : set(key, changed));
+    await promisify(store.compareAndSet)(key, key, changed);
     return await entriesIn(targets, "sessions/");
   }),
   "limiter.increment without options": edge(async (targets, { key }) => {

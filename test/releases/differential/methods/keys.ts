@@ -28,8 +28,8 @@ export const KEY_METHODS: Methods = {
   "clerk.scan keys": solo(({ clerk }, { key, options }) =>
     collect(clerk.scan("", { ...options, after: key, keysOnly: true })),
   ),
-  "clerk.countKeys": range(async ({ clerk, countKeys }, { key, options }) => countKeys?.(clerk, key, options)),
-  "clerk.countKeys after a key": solo(async ({ clerk, countKeys }, { key }) => countKeys?.(clerk, "", { after: key })),
+  "clerk.countKeys": range(async ({ clerk, countKeys }, { key, options }) => countKeys(clerk, key, options)),
+  "clerk.countKeys after a key": solo(async ({ clerk, countKeys }, { key }) => countKeys(clerk, "", { after: key })),
 
   "clerk.put": write(({ clerk }, { key, value, options }) => clerk.put(key, value, options)),
   "clerk.put with TTL": write(({ clerk }, { key, value, options }) =>
@@ -69,7 +69,7 @@ export const KEY_METHODS: Methods = {
   "clerk.delete": write(({ clerk }, { key, options }) => clerk.delete(key, options)),
   "clerk.deleteRange": write(({ clerk }, { key, options }) => clerk.deleteRange(key, options)),
   "clerk.deleteRange after a key": solo(({ clerk }, { key, options }) =>
-    clerk.deleteRange("a", { ...options, after: key }),
+    clerk.deleteRange("a", { ...options, after: `a${key.slice(1)}` }),
   ),
 
   "clerk.close": close(({ clerk }) => clerk.close()),

@@ -13,8 +13,7 @@ export interface Targets {
   readonly clerk: Clerk;
   /** Another client of the store. A store in memory has only one, so there it is `clerk`. */
   readonly other: Clerk;
-  /** Releases before 0.8.0 lack it. */
-  readonly countKeys: typeof countKeys | undefined;
+  readonly countKeys: typeof countKeys;
   /** Imports a module of the build that runs the program. */
   readonly load: Build["load"];
   readonly limits: Limits;
@@ -47,7 +46,7 @@ export interface Arguments {
  * - "race" methods write at a time that the order of the calls does not decide, such as through another client.
  * - "solo" methods have the same outcome in every run only if no other call is pending.
  * - "job" is like "solo", but timing decides the number of its writes, and so all later revisions.
- * - "edge" is like "solo", but needs the functions and limits of 0.11.0, so tours leave it out.
+ * - "edge" is like "solo", but needs a host with limits, so tours leave it out.
  * - "close" closes the Clerk.
  */
 type Kind = "read" | "write" | "pair" | "range" | "compound" | "race" | "solo" | "job" | "edge" | "close";
@@ -102,3 +101,6 @@ export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   for await (const item of items) all.push(item);
   return all;
 }
+
+/** Whether a key is the marker of a destroyed session. */
+export const isMarker = (key: string): boolean => key.endsWith("/%destroyed");
