@@ -28,7 +28,12 @@ export interface Names {
   readonly oldSnapshots: readonly number[];
   /** Files whose writing was interrupted. */
   readonly temporary: readonly string[];
+  /** Marks that the lock was taken from an owner that did not answer, and whose last write may still arrive. */
+  readonly takeovers: readonly string[];
 }
+
+/** A takeover's mark has the name of the removed lock, with this suffix. */
+export const TAKEOVER = ".taken";
 
 export function parseNames(names: readonly string[]): Names {
   const numbers = (pattern: RegExp): number[] =>
@@ -41,6 +46,7 @@ export function parseNames(names: readonly string[]): Names {
     snapshots: numbers(/^snapshot-\d{16}\.data$/),
     oldSnapshots: numbers(/^snapshot-\d{16}\.snap$/),
     temporary: names.filter((name) => /^(wal-\d{16}\.log|snapshot-\d{16}\.(data|snap))(-\d+)?\.tmp$/.test(name)),
+    takeovers: names.filter((name) => name.startsWith("lock-") && name.endsWith(TAKEOVER)),
   };
 }
 

@@ -11,6 +11,7 @@ import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
 import type { OnWait } from "./directory/doubtful-locks.js";
+import { TEMPORARY } from "./format.js";
 import { isTakenOver } from "./directory/lock-record.js";
 import { freeBytesOf } from "./directory/free-space.js";
 
@@ -299,7 +300,19 @@ class NodeDisk implements Disk {
   }
 
   async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
-    return new NodeFile(await retrying.retry(() => openFile(path, mode), retrying.isSharingViolation), path);
+    // An earlier owner of the directory may still have a temporary file open, and must not write into ours.
+    const isTemporary = mode === "create" && path.endsWith(TEMPORARY);
+    const open = (): Promise<number> => (isTemporary ? this.createAnew(path) : openFile(path, mode));
+    return new NodeFile(await retrying.retry(open, retrying.isSharingViolation), path);
+  }
+
+  /** Creates a file exclusively. It removes an existing name, instead of opening the file behind it. */
+  protected createAnew(path: string): Promise<number> {
+    return openFile(path, "create", O_EXCL).catch(async (error: NodeJS.ErrnoException) => {
+      if (error.code !== "EEXIST") throw error;
+      await this.remove(path);
+      return openFile(path, "create", O_EXCL);
+    });
   }
 
   rename(from: string, to: string): Promise<void> {
@@ -353,16 +366,11 @@ class InheritingDisk extends NodeDisk {
   }
 
   override async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
-    const open = (flags: number): Promise<number> => openFile(path, mode, flags);
-    if (mode !== "create") return new NodeFile(await open(this.#extraFlags), path);
+    if (mode !== "create") return new NodeFile(await openFile(path, mode, this.#extraFlags), path);
 
     // If the name exists, it may be a link to any file, which this process, as root, would overwrite and give to the
-    // other user. So create the file exclusively, and remove an existing name instead of opening it.
-    const fd = await open(O_EXCL).catch(async (error: NodeJS.ErrnoException) => {
-      if (error.code !== "EEXIST") throw error;
-      await this.remove(path);
-      return open(O_EXCL);
-    });
+    // other user.
+    const fd = await this.createAnew(path);
     inheritOwner(path);
     return new NodeFile(fd, path);
   }

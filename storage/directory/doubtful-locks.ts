@@ -14,6 +14,7 @@ import { DirectoryLockedError, emitWarning, realRuntime } from "../../runtime/in
 import * as retrying from "../../runtime/retrying-fs.js";
 import { diagnose } from "./diagnosis.js";
 import { DiskFailedError, isAbsence, isDiskFull, noteDiagnosis } from "../errors.js";
+import { parseNames, TAKEOVER } from "../format.js";
 import { ANSWER_MS, createExclusively, namesIn, ownLockNames, PLAIN_FILE, removeAll } from "./lock-record.js";
 import { mustAsk, parseMount, placeOf } from "./lock-rule.js";
 
@@ -115,6 +116,7 @@ export async function removeSilentLocks(
 
     // Remove the locks, and only then check for an answer once more; `LockRecord` does the two in the opposite order.
     for (const question of questions) {
+      await markTakeover(question);
       await removeFileOf(question, question.name);
       await removeFileOf(question, question.record);
     }
@@ -153,6 +155,21 @@ async function findQuestion(
     if (matches(question, files)) return question;
   }
   return undefined;
+}
+
+/**
+ * A silent owner may be stuck in a write, which nothing can recall. So whichever process opens the log next must move
+ * it out of that write's reach (../open.ts). The mark tells it so, also if this process dies first, or only reads.
+ */
+async function markTakeover({ directory, name }: DoubtfulLock): Promise<void> {
+  const hasLog = parseNames(await namesIn(directory)).segments.length > 0;
+  if (!hasLog) return;
+  try {
+    createExclusively(join(directory, name + TAKEOVER));
+  } catch (error) {
+    // Another contender has marked it.
+    if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+  }
 }
 
 /** The removal is what stops an owner that was only paused, so a start must not go on without it. */

@@ -313,3 +313,30 @@ test("git ignores the record", async () => {
   spawnSync("git", ["init", dataDir]);
   expect(spawnSync("git", ["status", "--short"], { cwd: dataDir, encoding: "utf8" })).toMatchObject({ stdout: "" });
 });
+
+test.for([
+  ["a store", () => {}],
+  ["a reader", () => checkUnlocked(join(dataDir, "node-1/kv"))],
+])("after %s has taken over, the old owner's open files are out of the store", async ([, takeOver]) => {
+  await (await sharer(dataDir, 'await kv.put("a", "1"); stay()', { flags, store: { shared: false } })).kill();
+  // These stand for the descriptors of a stalled owner.
+  const [segment] = pathsIn(/wal-\d+\.log$/);
+  const descriptors = [fs.openSync(segment, "r+"), fs.openSync(join(dataDir, "node-1/node.json.tmp"), "w")];
+  const nextSegment = segment.replace(/\d\.log$/, "2.log");
+  writeFileSync(`${nextSegment}.tmp`, "half of a segment");
+
+  await takeOver();
+  const kv = await openStore({ dataDir });
+  await kv.put("b", "2");
+  await kv.close();
+  for (const fd of descriptors) {
+    fs.writeSync(fd, Buffer.alloc(4096, "late"), 0, 4096, 64);
+    fs.closeSync(fd);
+  }
+  expect(() => fs.renameSync(`${nextSegment}.tmp`, nextSegment)).toThrow("ENOENT");
+
+  const logger = { ...silentLogger, warn: vi.fn<() => void>(), error: vi.fn<() => void>() };
+  await using again = await openStore({ dataDir, logger });
+  expect([await again.get("a"), await again.get("b"), pathsIn(/\.taken$/)]).toEqual(["1", "2", []]);
+  expect([logger.warn.mock.calls, logger.error.mock.calls]).toEqual([[], []]);
+});
