@@ -44,11 +44,11 @@ export class RsmClients {
   get(group: string, options: Pick<ClientOptions, "gate">): RsmClient {
     // The name must be well-formed and not reserved. The empty list means that there are no other names to clash with.
     checkGroupName(nameCheck(group, "group"), "group", []);
-    checkOptions("rsm", options, ["gate"]);
-    const isBareGate = "minRules" in options;
+    const isBareGate = "minRules" in Object(options);
     if (isBareGate) {
       throw new InvalidArgumentError("the gate is an option; write rsm(group, { gate })", "gate");
     }
+    checkOptions("rsm", options, ["gate"]);
     const { gate } = options;
     if (gate !== undefined && (typeof gate !== "object" || gate === null)) {
       throw new InvalidArgumentError(

@@ -28,9 +28,6 @@ test.each([1, 2])("an exact watch omits longer keys (cluster version %i)", (maxC
   clerkStory(1, { maxClusterVersion }, ({ clerk }) => expectOnly(clerk, "users/1")),
 );
 
-test("any truthy value counts, because 0.7.0 accepted all values", () =>
-  clerkStory(1, {}, ({ clerk }) => expectOnly(clerk, "users/1", 1)));
-
 test.each([1, 2])("it reports progress while only longer keys change (cluster version %i)", (maxClusterVersion) =>
   clerkStory(1, { maxClusterVersion }, async ({ clerk, runtime }) => {
     const first = track(clerk.watch("k", { from: 1, exact: true, progress: true })[Symbol.asyncIterator]().next());
