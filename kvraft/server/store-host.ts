@@ -122,6 +122,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.#expiry.lagMs;
   }
 
+  /** Whether this leader has deleted every key that expired over `agoMs` ago, also during downtime. */
+  hasExpiredAll(agoMs: number): boolean {
+    return this.#expiry.untilCaughtUp() === null && this.#expiry.lagMs <= agoMs;
+  }
+
   recordRenewals(record: RenewalRecord): void {
     this.#expiry.renewalRecord = record;
   }

@@ -3,7 +3,7 @@
 
 import { concatBytes, type Clock } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
-import { joinChunks } from "../../service/internal.js";
+import { joinChunks, splitSessions } from "../../service/internal.js";
 import type { Piece } from "./protocol.js";
 
 /** The most bytes in one reply. */
@@ -24,6 +24,18 @@ export interface Capturable {
 export function buffersOf(state: Capturable): Iterator<Uint8Array, undefined> {
   const chunks = state.snapshot();
   return state.hasStableSnapshots ? joinLazily(chunks) : joinChunks(chunks).values();
+}
+
+/**
+ * Like `buffersOf`, for a key/value group without its past. Both its history and the results that its sessions remember
+ * hold values that have been deleted since, and a restore drops them anyway. `store` is the machine within `state`.
+ */
+export function buffersOfPresent(
+  state: Capturable,
+  store: { snapshotOfPresent(): Iterable<Uint8Array> },
+): Iterator<Uint8Array, undefined> {
+  const { header } = splitSessions(state.snapshot());
+  return joinLazily([header], store.snapshotOfPresent());
 }
 
 /** A group's state at one moment, which is encoded a piece at a time. */
@@ -66,11 +78,11 @@ export class Capture {
   }
 }
 
-/** Yields the buffers of `joinChunks(chunks)`, but takes each chunk only when it is needed. */
-function* joinLazily(chunks: Iterable<Uint8Array>): Generator<Uint8Array, undefined> {
+/** Yields the buffers that `joinChunks` makes of these chunks, but takes each chunk only when it is needed. */
+function* joinLazily(...sections: Iterable<Uint8Array>[]): Generator<Uint8Array, undefined> {
   // `joinChunks` returns a start mark, the framed chunks, and an end mark.
   const [start, end] = joinChunks([]) as [Uint8Array, Uint8Array];
   yield start;
-  for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);
+  for (const chunks of sections) for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);
   yield end;
 }

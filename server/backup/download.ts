@@ -17,7 +17,14 @@ import { Deadline, deadlineOf } from "../client/deadline.js";
 import { hasReason } from "../protocol/reasons.js";
 import { LAST_COPY } from "../protocol/status.js";
 import { BackupError } from "./errors.js";
-import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan } from "./protocol.js";
+import {
+  BACKUP_SERVICE,
+  type BackupReply,
+  type CaptureFormat,
+  type Opened,
+  type Piece,
+  type Plan,
+} from "./protocol.js";
 import type { Closable } from "./sharded.js";
 
 /** The means by which a download calls the nodes of one cluster. */
@@ -83,7 +90,7 @@ export class Download {
   #route: ClusterRoute;
   readonly #cancelled = new AbortController();
   /** The latest capture that `open` has asked for. */
-  #capture: { token: string; group: string; format: "etcd" | null } = { token: "", group: "", format: null };
+  #capture: { token: string; group: string; format: CaptureFormat } = { token: "", group: "", format: null };
   /** The nodes that may hold that capture. */
   readonly #holders = new Set<number>();
   /** The resources to close with the download, in the order of opening. */
@@ -113,8 +120,8 @@ export class Download {
     return plan;
   }
 
-  /** Makes a group's leader capture its state, in kvraft's format or in etcd's, and returns that node. */
-  open(group: string, format: "etcd" | null = null): Promise<[id: number, opened: Opened]> {
+  /** Makes a group's leader capture its state, and returns that node. */
+  open(group: string, format: CaptureFormat = null): Promise<[id: number, opened: Opened]> {
     const token = randomToken(this.#route.runtime);
     this.#capture = { token, group, format };
     const args = format === null ? [token, group] : [token, group, format];

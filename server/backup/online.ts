@@ -162,7 +162,7 @@ class OnlineBackup {
 
   async *#streamGroup(planned: PlannedGroup, paused: PausedStore | null): AsyncGenerator<BackupPart> {
     const { name, kind } = planned;
-    const [id, { index, term, role }] = await this.#download.open(name);
+    const [id, { index, term, role }] = await this.#download.open(name, "present");
     if (role !== undefined) {
       if (paused !== null) {
         paused.onCaptured(name, role);

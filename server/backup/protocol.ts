@@ -1,13 +1,21 @@
 // The RPCs of an online backup. Every node serves them in the reserved group "node".
 //
 // `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull`
-// returns the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply. If
-// the third argument of `Open` is "etcd", the pieces are a file in etcd's format. If the fourth is true, a node whose
-// files are gone captures its memory, although it does not lead.
+// returns the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply. The
+// third argument of `Open` is a `CaptureFormat`. If the fourth is true, a node whose files are gone captures its
+// memory, although it does not lead.
 
 import type { GroupKind } from "./format.js";
 
 export const BACKUP_SERVICE = "Backup";
+
+/**
+ * What the pieces of a capture are:
+ * - null: the group's snapshot, from which a peer can rebuild its replica.
+ * - "present": a snapshot that lacks what a restore drops anyway. A node that does not know this sends the whole one.
+ * - "etcd": a file in etcd's format.
+ */
+export type CaptureFormat = null | "present" | "etcd";
 
 /** A group's part in a sharded store. */
 export interface ShardRole {

@@ -9,14 +9,14 @@
 // "files are gone", and its memory may hold the last copy of the state. A backup may then capture that memory.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, isCount, KvraftError, onAbort } from "../../runtime/index.js";
+import { InvalidArgumentError, isCount, KvraftError, onAbort, poll } from "../../runtime/index.js";
 import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
 import { StateMachineError, type ReadableState } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { LAST_COPY, type GroupStatus } from "../protocol/status.js";
 import { BusyError, isUser, type Access } from "../users/access.js";
-import { buffersOf, Capture, PIECE_BYTES, type Capturable } from "./capture.js";
+import { buffersOf, buffersOfPresent, Capture, PIECE_BYTES, type Capturable } from "./capture.js";
 import { BackupError } from "./errors.js";
 import { loadEtcdWriter } from "./etcd-format.js";
 import {
@@ -39,6 +39,8 @@ export const IDLE_MS = 120_000;
 export const EVICTABLE_MS = 15_000;
 /** The time for the read barrier, with which the leader confirms that its state is current before a capture. */
 const BARRIER_TIMEOUT_MS = 2000;
+/** How a capture waits for the leader to delete overdue keys. The timeout is below that of the client's attempt. */
+const EXPIRY_WAIT = { intervalMs: 10, timeoutMs: 1000 };
 const MAX_TOKEN_LENGTH = 64;
 const USE_NODES_SECRET = "only a majority can confirm a user, so take the backup with the nodes' secret or certificate";
 /** The name of the operation in audit lines and in refusals. */
@@ -83,7 +85,8 @@ type Freezer = () => Iterator<Uint8Array, undefined>;
 type Action<T> = (args: readonly unknown[], caller: Caller | undefined) => T | Promise<T>;
 
 interface CaptureKind {
-  readonly isEtcd: boolean;
+  /** A `CaptureFormat`, if the caller is well-behaved. */
+  readonly format: unknown;
   /** Whether a node whose files are gone may capture its memory, although it does not lead. */
   readonly mayBeBehind: boolean;
 }
@@ -117,12 +120,7 @@ export class BackupSender {
     this.service = makeService(BACKUP_SERVICE, {
       Plan: operatorHandler(() => this.#plan()),
       Open: operatorHandler(([token, group, format, mayBeBehind], caller) =>
-        this.#open(
-          keyOf(token, caller),
-          group,
-          { isEtcd: format === "etcd", mayBeBehind: mayBeBehind === true },
-          caller,
-        ),
+        this.#open(keyOf(token, caller), group, { format, mayBeBehind: mayBeBehind === true }, caller),
       ),
       Pull: operatorHandler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
       Close: operatorHandler(([token], caller) => this.#release(keyOf(token, caller))),
@@ -178,7 +176,7 @@ export class BackupSender {
   async #open(
     key: string,
     name: unknown,
-    { isEtcd, mayBeBehind }: CaptureKind,
+    { format, mayBeBehind }: CaptureKind,
     caller: Caller | undefined,
   ): Promise<Opened> {
     const { groups, allGroups = groups, access, config } = this.#options;
@@ -192,16 +190,38 @@ export class BackupSender {
       throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
     }
 
-    const freeze = isEtcd ? await this.#etcdFreezer(name as string, group) : undefined;
+    const { service, kv } = group;
+    const isEtcd = format === "etcd";
+    const store = format === "present" && kv instanceof NodeShardServer ? kv : undefined;
+    let freeze: Freezer = () => runStateMachineCode(name as string, () => buffersOf(service.state));
+    if (isEtcd) freeze = await this.#etcdFreezer(name as string, group);
+    if (store !== undefined) freeze = () => buffersOfPresent(service.state, store.group);
+
     // A repeated `Open` finds the transfer that the first one began.
     const openTransfer = (): Opened =>
-      (this.#transfers.get(key) ?? this.#beginTransfer(key, name as string, group, freeze)).opened;
+      (this.#transfers.get(key) ?? this.#beginTransfer(key, name as string, group, freeze, isEtcd)).opened;
+    const openAsLeader = async (): Promise<Opened> => {
+      if (store !== undefined) await this.#awaitExpiry(store);
+      return await service.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS });
+    };
     // The leader first passes a read barrier. A backup from memory takes the state as it is.
     return access.operate(caller, `${OPERATION} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
-      isFromMemory
-        ? Promise.resolve(group.service.whenReadable(openTransfer, {}))
-        : group.service.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS }),
+      isFromMemory ? Promise.resolve(service.whenReadable(openTransfer, {})) : openAsLeader(),
     );
+  }
+
+  /**
+   * Waits until the keys that have expired are deleted. If the group cannot write, the backup matters more, and goes
+   * on.
+   * @throws BusyError if the leader is still deleting them, so that the client asks again.
+   */
+  async #awaitExpiry(kv: NodeShardServer): Promise<void> {
+    const { clock, config } = this.#options;
+    const beganAt = clock.now();
+    const firstApplied = await kv.read(() => kv.lastApplied, { timeoutMs: BARRIER_TIMEOUT_MS });
+    const hasExpiredAll = await poll(clock, EXPIRY_WAIT, () => kv.hasExpiredAll(clock.now() - beganAt));
+    if (hasExpiredAll === true || kv.lastApplied === firstApplied) return;
+    throw new BusyError(`node ${config.myid} is still deleting keys that have expired; try again in a moment`);
   }
 
   async #etcdFreezer(name: string, { kv }: SendingGroup): Promise<Freezer> {
@@ -212,19 +232,24 @@ export class BackupSender {
     return () => write(name, kv.group, this.#options.timeOfDay());
   }
 
-  #beginTransfer(key: string, name: string, { service, raft, kv }: SendingGroup, freezeForEtcd?: Freezer): Transfer {
+  #beginTransfer(
+    key: string,
+    name: string,
+    { service, raft, kv }: SendingGroup,
+    freeze: Freezer,
+    isEtcd: boolean,
+  ): Transfer {
     const { clock, config, maxFrameBytes } = this.#options;
     if (this.#isClosed) throw new KvraftError("STOPPED", `node ${config.myid} is closing`);
     this.#makeRoom();
 
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
-    const freezeAsSnapshot: Freezer = () => runStateMachineCode(name, () => buffersOf(service.state));
     // `signal` aborts if the frozen state becomes invalid.
-    const { view: chunks, signal } = service.freeze(freezeForEtcd ?? freezeAsSnapshot);
+    const { view: chunks, signal } = service.freeze(freeze);
     const capture = new Capture(chunks, clock, pieceBytes);
     const stopListening = onAbort(signal, () => this.#release(key));
 
-    const format = freezeForEtcd && ({ format: "etcd" } as const);
+    const format = isEtcd && ({ format: "etcd" } as const);
     const opened = { index: service.lastApplied, term: raft.getState().term, ...format, ...roleOf(kv) };
     const transfer: Transfer = {
       group: name,

@@ -383,9 +383,23 @@ export class GroupStore extends KvStore {
     return this.isSharded ? groupSnapshot(super.snapshot(), this.enrollment, this.#slots) : super.snapshot();
   }
 
+  override snapshotOfPresent(): Iterable<Uint8Array> {
+    if (!this.isSharded) return super.snapshotOfPresent();
+    const slots = this.#slotsSavedBy((store) => store.snapshotOfPresent());
+    return groupSnapshot(super.snapshotOfPresent(), this.enrollment, slots);
+  }
+
   override canonicalSnapshot(): Iterable<Uint8Array> {
-    const slots = Array.from(this.#slots, ([shard, slot]) => [shard, canonicalSlot(slot)] as const);
+    const slots = this.#slotsSavedBy((store) => store.canonicalSnapshot());
     return groupSnapshot(super.canonicalSnapshot(), this.enrollment, slots);
+  }
+
+  /** Returns slots whose stores `groupSnapshot` saves with `save`. That function needs only their `snapshot()`. */
+  #slotsSavedBy(save: (store: KvStore) => Iterable<Uint8Array>): (readonly [shard: number, slot: SavedSlot])[] {
+    return Array.from(this.#slots, ([shard, slot]) => {
+      const { store } = slot;
+      return [shard, store === undefined ? slot : { ...slot, store: { snapshot: () => save(store) } }];
+    });
   }
 
   /** The heap may not hold all shards twice, so the old ones go first. */
@@ -418,11 +432,4 @@ function discardUnsupported(restored: RestoredState, clusterVersion: number): vo
     // Release 0.3.0 keeps the clock's time, but not its deadlines. `set` without a third argument clears them.
     ttlClock.set(ttlClock.ms, ttlClock.wallMs);
   }
-}
-
-/** Returns a slot that `groupSnapshot` saves in canonical form. That function needs only `snapshot()` of a store. */
-function canonicalSlot(slot: Slot): SavedSlot {
-  const { store } = slot;
-  if (store === undefined) return slot;
-  return { ...slot, store: { snapshot: () => store.canonicalSnapshot() } };
 }

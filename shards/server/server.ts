@@ -131,6 +131,12 @@ export class ShardServer extends KVServerBase {
     return this.#shardHost.servePeers(this, peers);
   }
 
+  /** @internal It asks every shard, because asking is what makes a new leader begin. */
+  override hasExpiredAll(agoMs: number): boolean {
+    const ofShards = Array.from(this.#shardHost.hosted.values(), ({ host }) => host.hasExpiredAll(agoMs));
+    return super.hasExpiredAll(agoMs) && !ofShards.includes(false);
+  }
+
   override releaseWatches(): void {
     super.releaseWatches();
     for (const { host } of this.#shardHost.hosted.values()) host.releaseWatches();

@@ -1,0 +1,74 @@
+// @module-tag slow
+// A backup holds no value that was deleted, or had expired, before it began.
+
+import { buffer } from "node:stream/consumers";
+
+import { expect, test } from "vitest";
+
+import { openStore } from "../../../server/index.js";
+import { SimDisk, simulate } from "../../../sim/index.js";
+import { SEED } from "../../harness/runner/depth.js";
+import { shardedStory } from "../../harness/sim/sharded-nodes.js";
+
+/** Leaves values with "gone" in the history, and among the results that the Clerk's session remembers. */
+async function writePast(kv, folder = "t") {
+  for (const name of ["deleted", "replaced", "ranged/1"]) await kv.put(`${folder}/${name}`, `gone ${name}`);
+  await kv.put(`${folder}/long`, "gone ".repeat(1000));
+  await kv.put(`${folder}/replaced`, "live value");
+  await kv.deleteRange(`${folder}/ranged/`);
+  await kv.delete(`${folder}/long`);
+  await kv.compare(
+    [],
+    [
+      ["get", `${folder}/deleted`],
+      ["delete", `${folder}/deleted`],
+    ],
+  );
+}
+
+async function bytesOf(backup): Promise<Buffer> {
+  const chunks = [];
+  for await (const chunk of backup) chunks.push(chunk);
+  return Buffer.concat(chunks);
+}
+
+const wordsIn = (bytes: Buffer) => ["live", "gone"].filter((word) => bytes.includes(word));
+
+test("a backup lacks deleted and replaced values", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    await using kv = await openStore({ runtime });
+    await writePast(kv);
+    expect(wordsIn(await bytesOf(kv.backup()))).toEqual(["live"]);
+  }));
+
+test("a backup in etcd's format keeps the history", async () => {
+  await using kv = await openStore();
+  await writePast(kv);
+  expect(wordsIn(await buffer(kv.backup({ format: "etcd" })))).toEqual(["live", "gone"]);
+});
+
+test("a backup lacks the keys that expired while the store was closed", () =>
+  simulate({ seed: SEED }, async (world) => {
+    const runtime = { ...world, timeOfDay: () => 1e12 + world.clock.now() };
+    const disk = new SimDisk(world);
+    const first = await openStore({ runtime, dataDir: "/data", disk: disk.mount() });
+    await first.put("session", "gone", { ttlMs: 60_000 });
+    await first.put("cache", "live", { ttlMs: 600_000 });
+    await first.close();
+    await world.clock.sleep(120_000);
+
+    await using kv = await openStore({ runtime, dataDir: "/data", disk: disk.mount() });
+    expect(wordsIn(await bytesOf(kv.backup()))).toEqual(["live"]);
+  }));
+
+test(
+  "a backup of a sharded store lacks them too",
+  shardedStory(async (nodes) => {
+    await nodes.start([1]);
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: 4 });
+    await client.shards.join("home", nodes.addresses([1]));
+    for (const folder of ["a", "b", "c"]) await writePast(client.clerk, folder);
+    expect(wordsIn(await bytesOf(client.backup()))).toEqual(["live"]);
+  }),
+);
