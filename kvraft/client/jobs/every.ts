@@ -21,7 +21,7 @@ import { JobPlanner } from "./planner.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
 import { registerJob } from "./registry.js";
 import { codeOf, isFatal, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
-import { periodStart, readProgress, writeProgress } from "./schedule.js";
+import { readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
 import { beginTenure, type Tenure } from "./tenure.js";
@@ -69,8 +69,9 @@ export interface EveryOptions {
 export interface Job extends AsyncDisposable {
   /**
    * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute
-   * passes first, the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs`
-   * replaces that minute and may be Infinity. After a timeout or an abort the call rejects, and the run continues.
+   * passes first, the run's signal is aborted, and the call returns. Another process repeats the period once the run
+   * has stopped, or after `ttlMs`. `timeoutMs` replaces that minute and may be Infinity. After a timeout or an abort
+   * the call rejects, and the run continues.
    */
   close(options?: CallOptions): Promise<void>;
 }
@@ -126,6 +127,7 @@ export class JobRunner implements Job {
     this.#planner = new JobPlanner({
       store,
       schedule: this.#schedule,
+      skipMissed,
       clock: this.#clock,
       creation: this.#creation,
       reporter: this.#reporter,
@@ -192,8 +194,7 @@ export class JobRunner implements Job {
         try {
           await this.#lead(lock, () => backoff.reset());
         } finally {
-          // If the Clerk has closed during a run, the lock releases itself when that run has stopped.
-          if (!lock.isDraining) await lock.release();
+          await lock.releaseAfterWork();
         }
       } catch (error) {
         if (this.#isFromClosing(error)) return;
@@ -256,8 +257,7 @@ export class JobRunner implements Job {
       const isHeld = await lock.isStillHeld(runSignal);
       if (!isHeld || stop.aborted) return;
 
-      const currentMs = periodStart(this.#schedule, this.#clock.now());
-      const dueMs = this.#options.skipMissed === true ? Math.max(nextMs, currentMs) : nextMs;
+      const dueMs = this.#planner.dueMs(position);
       this.#reporter.onRunStart();
       try {
         await lock.protect(() => this.#job({ dueMs, token: lock.token, signal: runSignal }));

@@ -5,7 +5,7 @@
 // (clock.ts), and then believes it:
 //
 //   finding                                              response
-//   The last run lies in the future.                     The job *rewinds* to the present, and remembers that run.
+//   The last run lies over two minutes in the future.    The job *rewinds* to the present, and remembers that run.
 //   The time has jumped up to the remembered run.        The job goes on from there, so that no downtime is lost.
 //   Overdue periods lie before the job's creation.       The job skips them (creation.ts).
 //   The job seems to have been down for far longer       The job skips them too, because its creator's clock was
@@ -38,6 +38,7 @@ interface Choice {
 interface JobParts {
   readonly store: JobStore;
   readonly schedule: Schedule;
+  readonly skipMissed: boolean;
   readonly clock: JobClock;
   readonly creation: JobCreation;
   readonly reporter: JobReporter;
@@ -68,6 +69,17 @@ export class JobPlanner {
 
     if (report !== undefined) reporter.reportSkew(report);
     return mustWait ? "mustWait" : { position, version };
+  }
+
+  /** Returns the period to run, once the next one of a planned position has begun. */
+  dueMs({ nextMs, doubtedMs = nextMs }: Position): number {
+    const { clock, schedule, skipMissed } = this.#parts;
+    if (!skipMissed) return nextMs;
+
+    // The wait of an earlier process does not vouch for a clock that is far ahead of it.
+    const hasLasted = clock.isFake || clock.lastedMs >= SETTLE_MS;
+    const trustedMs = hasLasted ? clock.now() : Math.min(clock.now(), doubtedMs + SETTLE_MS);
+    return Math.max(nextMs, periodStart(schedule, trustedMs));
   }
 
   /** Returns where the stored progress leaves the job under this process's schedule. */
@@ -106,6 +118,9 @@ export class JobPlanner {
     const lateMs = clock.now() - position.nextMs;
     const isInFuture = this.#isInFuture(position);
     if (clock.isFake || (lateMs <= TOLERANCE_MS && !isInFuture)) return false;
+
+    // After a small step back, a pause does less harm than running periods again.
+    if (isInFuture && position.lastMs - clock.now() <= SETTLE_MS) return true;
 
     const waitMs = isInFuture || lateMs > SETTLE_MS ? SETTLE_MS : SHORT_WAIT_MS;
     const doubtedMs = clock.isOnProbation ? undefined : this.#doubtedMs(position);
@@ -162,7 +177,7 @@ export class JobPlanner {
   /** Returns the time before which no period must be made up, or -Infinity. */
   #firstRealMs(position: Position, runs: number): number {
     const { nextMs, createdMs, rewoundFromMs } = position;
-    const { clock, creation, schedule } = this.#parts;
+    const { clock, creation, schedule, skipMissed } = this.#parts;
     const { periodMs } = schedule;
     const ifPast = (timeMs = Infinity): number => (timeMs <= clock.now() ? timeMs : -Infinity);
 
@@ -175,7 +190,7 @@ export class JobPlanner {
     // The downtime has ended when a process came back. A job that is merely slow, or keeps failing, skips nothing.
     const backMs = Math.min(clock.startMs, this.#doubtedMs(position) ?? Infinity);
     const credibleMs = Math.max(CREDIBLE_PERIODS, CREDIBLE_PERIODS_PER_RUN * runs) * periodMs;
-    return clock.isFake || backMs - nextMs <= credibleMs ? -Infinity : backMs - periodMs;
+    return clock.isFake || skipMissed || backMs - nextMs <= credibleMs ? -Infinity : backMs - periodMs;
   }
 
   #rewind({ lastMs, rewoundFromMs = lastMs, doubtedMs = Infinity }: Position): Choice {

@@ -186,6 +186,8 @@ export class LeaseKeepAlive implements Lease {
   #isReleased = false;
   /** Whether the function that was passed to `protect` is running. */
   #isRunningWork = false;
+  /** Whether the owner has stopped waiting for that function. */
+  #isAbandoned = false;
 
   constructor(store: KeepAliveStore, options: KeepAliveOptions) {
     this.#store = store;
@@ -361,7 +363,7 @@ export class LeaseKeepAlive implements Lease {
     try {
       return await work();
     } finally {
-      if (this.isDraining) void this.release();
+      if (this.isDraining || this.#isAbandoned) void this.release();
       this.#isRunningWork = false;
     }
   }
@@ -388,8 +390,18 @@ export class LeaseKeepAlive implements Lease {
     this.#abortSignal();
   }
 
-  /** Called when the clerk stops waiting for the function of `protect`. A release would let the next holder in. */
+  /** Releases the lease. If the function of `protect` still runs, it keeps the lease until it stops, or for one TTL. */
+  async releaseAfterWork(): Promise<void> {
+    if (!this.#isRunningWork) return await this.release();
+    // A closing clerk abandons the lease itself.
+    if (this.isClerkClosed) return;
+    if (this.#state === "held") void this.#renew();
+    this.abandon();
+  }
+
+  /** Called when nobody waits for the function of `protect` any more. A release would let the next holder in. */
   abandon(): void {
+    this.#isAbandoned = true;
     const mustOutlastStore = this.#state === "held" && this.#isKeptByStore;
     if (mustOutlastStore) this.#options.outlastStore?.().catch(ignoreExpected);
     this.#giveUp();

@@ -1,5 +1,6 @@
 // @module-tag slow
 
+import { once } from "node:events";
 import { uptime } from "node:os";
 
 import { describe, expect, test } from "vitest";
@@ -474,6 +475,70 @@ describe("a job", () => {
       }
       // The periods that the earlier worker has doubted are real, and so are those of the next two minutes.
       expect(s.periods).toEqual(range(1, 206));
+    }));
+
+  test("that skips missed periods does not count that wait for such a clock either", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      for (const wrongMs of [0, DAY]) {
+        const { job } = await s.join(wrongMs, { skipMissed: true });
+        await s.runtime.clock.sleep(15_000);
+        await job.close();
+      }
+      expect(s.periods).toEqual([206]);
+    }));
+
+  test("that skips missed periods blames no clock for a long downtime", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 2000 * PERIOD;
+      await s.join(0, { skipMissed: true });
+      await settle(s);
+      expect([s.periods, s.reports]).toEqual([[2006, 2007], []]);
+    }));
+
+  test.each([60_000, 120_000])("repeats no period after its clock was set back by %d ms", (aheadMs) =>
+    scene(async (s) => {
+      const first = await s.join(aheadMs);
+      await s.pass(3);
+      first.wrongMs = 0;
+      await s.pass(15);
+      expect(s.periods).toEqual(range(aheadMs / PERIOD + 1, 18));
+      expect(s.runs.at(-1).atMs).toBeCloseTo(START + 18 * PERIOD, -3);
+    }),
+  );
+
+  test.each([
+    ["ends with its signal", 0, 60_000],
+    ["ends within the TTL", 5000, 65_000],
+  ])("hands its lock on only after a run that close has aborted, and that %s", (_, windDownMs, takeoverMs) =>
+    scene(async (s) => {
+      const { clock } = s.runtime;
+      const job = s.server.clerk({ timeOfDay: () => s.now() }).every("job", PERIOD, async ({ signal }) => {
+        await once(signal, "abort");
+        await clock.sleep(windDownMs);
+      });
+      await s.pass(1.1);
+      await s.join();
+
+      const closedAtMs = s.now();
+      await job.close();
+      await s.pass(1);
+      expect(s.runs[0].atMs - closedAtMs).toBeCloseTo(takeoverMs, -3);
+    }),
+  );
+
+  test("leaves its lock to expire if close has given up on a run that never ends", () =>
+    scene(async (s) => {
+      const job = s.server.clerk({ timeOfDay: () => s.now() }).every("job", PERIOD, () => new Promise(() => {}));
+      await s.pass(1.1);
+      await s.join();
+      await job.close();
+      await s.runtime.clock.sleep(9000);
+      expect(s.periods).toEqual([]);
+      await s.runtime.clock.sleep(3000);
+      expect(s.periods[0]).toBe(1);
     }));
 
   test("makes up its downtime, and nothing older, after two restarts with a clock that is behind", () =>

@@ -380,7 +380,7 @@ describe("every", () => {
         signal: over.signal,
         isStillHeld: async () => isHeld,
         protect: (work) => work(),
-        release: async () => {},
+        releaseAfterWork: async () => {},
       };
       const store = {
         runtime,
