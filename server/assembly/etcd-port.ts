@@ -82,6 +82,7 @@ export async function loadEtcdPort(
     // 2. Collect what the front needs from the node.
     const server = group.kv as KVServer;
     const metrics = parts.metrics ?? parts.makeMetrics();
+    const auth = authHostOf(parts);
     const options = {
       host,
       port,
@@ -100,7 +101,7 @@ export async function loadEtcdPort(
       client: parts.clients.pooledOf(group),
       memory: parts.transportOptions.memory as Memory,
       connectionBudget: parts.connectionBudget,
-      auth: authHostOf(parts),
+      auth,
       cluster: {
         id: parts.id,
         version: etcd.version ?? ETCD_VERSION,
@@ -146,6 +147,7 @@ export async function loadEtcdPort(
         address: addressText(front.address),
         url,
         group: group.name,
+        ...(auth.isCertificateEnough && { isCertificateEnough: true }),
         connections: front.connections,
         watches: front.watches,
         compactRevision: Math.max(0, server.store.view.compacted),

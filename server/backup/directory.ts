@@ -36,6 +36,7 @@ import { writeBackup, type BackupEntry, type BackupHeader, type BackupPart, type
 import { salvageCommand } from "../identity/only-copy.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
+import { USERS_IN_DOUBT } from "./users-in-doubt.js";
 
 /**
  * The options of `backupFromDirectory`. A directory does not record which state machine a group has. A key/value group
@@ -234,9 +235,10 @@ function lossOf(group: StoredGroup): string[] {
   const { name, damage } = group;
   if (damage === undefined) return [];
   const what = `group "${name}" lacks all writes after entry ${lastIndexOf(group)}, if it had any`;
-  const advice = name === USERS_GROUP ? ". Check the users and their rights before clients can connect" : "";
-  return [`${what}: ${damage.file} is damaged at byte ${damage.offset} (${damage.reason})${advice}`];
+  return [`${what}: ${damage.file} is damaged at byte ${damage.offset} (${damage.reason})${adviceFor(name)}`];
 }
+
+const adviceFor = (group: string): string => (group === USERS_GROUP ? `. ${USERS_IN_DOUBT}` : "");
 
 /** Reads all groups of one node. It adds the files that it leaves open to `opened`, for the caller to close. */
 async function readCluster(
@@ -268,7 +270,7 @@ async function readCluster(
     if ((await list(joinPath(dir, name))).includes(DIVERGED_FILE)) {
       const what = `group "${name}" in ${dir} had diverged from the other nodes, so its state may be wrong`;
       if (!isSalvage) throw new WrongDirectoryError(`${what}; use another node, or add --salvage to save it anyway`);
-      divergences.push(what);
+      divergences.push(what + adviceFor(name));
     }
 
     let damage: CorruptLogError | undefined;
@@ -309,7 +311,8 @@ async function readCluster(
   }
 
   const consequence = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
-  const nodeFileLosses = nodeFile === null ? [`${joinPath(dir, NODE_FILE)} is missing or damaged: ${consequence}`] : [];
+  const nodeFileLoss = `${joinPath(dir, NODE_FILE)} is missing or damaged: ${consequence}. ${USERS_IN_DOUBT}`;
+  const nodeFileLosses = nodeFile === null ? [nodeFileLoss] : [];
   return {
     clusterId: node.clusterId,
     clusterIdentity: node.clusterIdentity,

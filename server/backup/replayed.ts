@@ -27,6 +27,7 @@ import { jobsOf, type Job } from "./jobs.js";
 import { keepCustom, replayStore, replaySystem, unlessMalformed } from "./restore-groups.js";
 import type { FirstState, LoadedStore } from "./restore-groups.js";
 import type { Spool, Spooled } from "./spool.js";
+import { areUsersInDoubt } from "./users-in-doubt.js";
 
 export interface GroupSummary {
   readonly name: string;
@@ -99,9 +100,12 @@ class ClusterReader implements ClusterSummary {
   readonly stores: ReplayedStore[] = [];
   readonly customs: (() => Promise<FirstState>)[] = [];
   system: ReplayedCluster["system"] = null;
+  readonly #closesDefault: boolean;
 
-  constructor(header: BackupHeader) {
+  /** `firstHeader` is that of the backup's first cluster, which lists the losses of all clusters. */
+  constructor(header: BackupHeader, firstHeader: BackupHeader = header) {
     this.header = header;
+    this.#closesDefault = areUsersInDoubt(firstHeader);
   }
 
   async add(group: BackupGroup, secondPass: SecondPass | undefined, isFirstCluster: boolean): Promise<void> {
@@ -114,7 +118,7 @@ class ClusterReader implements ClusterSummary {
     const staysInMemory = isFirstCluster && !isSharded && names.every((each) => each === name || each === USERS_GROUP);
 
     if (kind === "system") {
-      this.system ??= await replaySystem(group);
+      this.system ??= await replaySystem(group, { closesDefault: this.#closesDefault });
     } else if (kind === "kv") {
       const loaded = await replayStore(group);
       const summary = unlessMalformed(name, () => summarize(loaded));
@@ -196,7 +200,7 @@ export class Replayed {
   static async of(backup: BackupBytes, secondPass?: SecondPass): Promise<Replayed> {
     const clusters: ClusterReader[] = [];
     await visitBackup(backup, {
-      onCluster: (header) => void clusters.push(new ClusterReader(header)),
+      onCluster: (header) => void clusters.push(new ClusterReader(header, clusters[0]?.header)),
       onGroup: (group) => clusters.at(-1)?.add(group, secondPass, clusters.length === 1),
     });
     try {

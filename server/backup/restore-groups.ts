@@ -168,12 +168,21 @@ export async function replayStore(group: BackupGroup, retention = NO_HISTORY): P
   };
 }
 
+interface SystemOptions {
+  /** Whether the user "default" loses all its rights. */
+  readonly closesDefault: boolean;
+}
+
 /** Keeps the users of the system group, and drops its desired members, which are those of the old cluster. */
-export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
+export async function replaySystem(
+  group: BackupGroup,
+  { closesDefault }: SystemOptions,
+): Promise<{ state: FirstState; users: string[] }> {
   const system = new SystemState();
   const sessions = await replay(group, new Sessions(system));
   const users = unlessMalformed(group.name, () => {
     system.forgetMembers();
+    if (closesDefault) system.closeDefault();
     return system.list().map(({ name }) => name);
   });
   return { state: compacted(positionOf(group), sessions, () => system.snapshot()), users };
@@ -191,8 +200,8 @@ function newGroup(name: string, kind: GroupKind): BackupGroup {
 }
 
 /** Returns the system group of a new cluster. */
-export async function newSystem(): Promise<FirstState> {
-  return (await replaySystem(newGroup(USERS_GROUP, "system"))).state;
+export async function newSystem(options: SystemOptions): Promise<FirstState> {
+  return (await replaySystem(newGroup(USERS_GROUP, "system"), options)).state;
 }
 
 /** Returns a key/value group of a new cluster, whose store has the snapshot that `storeChunks` yields for a node. */

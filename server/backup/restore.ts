@@ -44,6 +44,7 @@ import { newStore, newSystem, type FirstState } from "./restore-groups.js";
 import { groupsAt, placeClusters, serversOf, type Destination, type PlacedCluster } from "./restore-shards.js";
 import { openSource, type Source } from "./source.js";
 import { Spool } from "./spool.js";
+import { areUsersInDoubt } from "./users-in-doubt.js";
 
 /** The options of `restore`. */
 export interface RestoreOptions extends CallOptions {
@@ -280,7 +281,8 @@ async function writeEtcd(file: EtcdFile, resolved: ResolvedOptions, context: Wri
   // The cluster has two groups: the system group, which holds the users, and the store.
   const storeChunks = (nodeIndex: number): AsyncIterable<Uint8Array> =>
     file.chunks(rebase, { index: nodeIndex, count: ids.length });
-  const groups = [newSystem, () => newStore(group, storeChunks)];
+  // If etcd required a login, it gave nothing to a certificate that named no user.
+  const groups = [() => newSystem({ closesDefault: contents.isAuthEnabled }), () => newStore(group, storeChunks)];
   context.checkCancelled();
   await writeClusters([{ ...cluster, dataDir, ids, addresses: addressesOf(nodes), groups }], context);
 
@@ -384,7 +386,11 @@ const addressesOf = (nodes: Destination["nodes"] = []): NewCluster["addresses"] 
   Object.fromEntries(nodes.map((node) => [node.id, addressText(node)]));
 
 /** Returns a function for each group of `cluster`, which loads the group and returns its state in the new cluster. */
-function groupLoaders({ sharded }: Replayed, cluster: ReplayedCluster, restoredStore: NewStore): NewCluster["groups"] {
+function groupLoaders(
+  { sharded, clusters }: Replayed,
+  cluster: ReplayedCluster,
+  restoredStore: NewStore,
+): NewCluster["groups"] {
   const { system, customs, stores } = cluster;
   async function loadStore({ outline, load }: ReplayedStore): Promise<FirstState> {
     const { store: data, firstStateWith } = await load();
@@ -394,7 +400,9 @@ function groupLoaders({ sharded }: Replayed, cluster: ReplayedCluster, restoredS
     });
   }
 
-  const systemLoaders = system === null ? [] : [() => Promise.resolve(system.state)];
+  // A salvage may have lost the whole system group. The nodes would then begin one in which "default" has every right.
+  const needsSystem = system !== null || areUsersInDoubt(clusters[0].header);
+  const systemLoaders = needsSystem ? [async () => system?.state ?? newSystem({ closesDefault: true })] : [];
   const storeLoaders = stores.map((each) => () => loadStore(each));
   return [...systemLoaders, ...customs, ...storeLoaders];
 }

@@ -12,12 +12,28 @@ import {
   type Runtime,
 } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
+import { DEFAULT_USER, parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { Deadline, DEFAULT_TIMEOUT_MS, givenTimeout } from "./deadline.js";
-import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "./store-users.js";
+import {
+  asChosen,
+  checkBothRights,
+  forgottenRemovalError,
+  hasDefaultRights,
+  isDefaultUndecided,
+  plainRights,
+  undecidedError,
+} from "./default-user.js";
+import {
+  checkOwnsUsers,
+  checkSpreadable,
+  showsAllMaps,
+  spreadUser,
+  type UserChange,
+  type UsersClient,
+} from "./store-users.js";
 import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
 import type { UserCommand, UserTable } from "../users/users.js";
 
@@ -90,7 +106,7 @@ const PROPAGATION_TIMEOUT_MS = 1000;
  * client is not an operator, NO_SUCH_USER, or NO_USERS if the cluster has neither a secret nor TLS.
  *
  * If the cluster holds a shard map, a change applies to all clusters of that store. If it misses one, the error names
- * the group, and the call can be repeated.
+ * the group, and the call can be repeated. In the store's other clusters, a change throws InvalidArgumentError.
  */
 export class ClusterUsers {
   readonly #cluster: Cluster;
@@ -122,6 +138,7 @@ export class ClusterUsers {
       const isOverlapping = previous && previous.untilMs > clusterTimeMs;
       return {
         ...user,
+        ...(user.name === DEFAULT_USER && plainRights(user)),
         ...(isOverlapping && { overlapUntilMs: previous.untilMs }),
         ...(toReissue.has(user.name) && { needsReissue: true }),
       };
@@ -151,6 +168,9 @@ export class ClusterUsers {
    * Adds a user, or updates the given fields of an existing one. Resolves to the user's new secret, which cannot be
    * retrieved later. Resolves to null if the user keeps its secret, or if the cluster authenticates users by
    * certificate.
+   * @throws InvalidArgumentError if a change of the user "default" has only one of `read` and `write`, while the other
+   * covers all keys. Also for the first user of a cluster in which a certificate alone admits a caller, until "default"
+   * has been set or removed.
    */
   async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
     checkOptions("users.set", settings, USER_SETTINGS);
@@ -168,49 +188,66 @@ export class ClusterUsers {
     const ownSecret = this.#cluster.secret;
     const existing = users.find((user) => user.name === name);
     const { role = existing?.role ?? "client", read = existing?.read ?? [], write = existing?.write ?? [] } = settings;
+    const before = await sender.#awaitMaps([status], timeoutMs);
+    checkOwnsUsers(before);
+    if (name === DEFAULT_USER) checkBothRights(settings, existing);
+    const needsChoice = isDefaultUndecided(users) && (await sender.#isCertificateEnough());
+    if (needsChoice && name !== DEFAULT_USER) throw undecidedError(name);
+
     // The user "default" stands for all callers without a name, so it has no secret of its own.
     const needsSecret =
-      ownSecret !== undefined && name !== "default" && (settings.newSecret === true || !existing?.verifier);
+      ownSecret !== undefined && name !== DEFAULT_USER && (settings.newSecret === true || !existing?.verifier);
     const generated = needsSecret ? randomUserSecret(runtime, name, ownSecret, overview?.nodesKey) : null;
 
     const secretFields =
       generated === null
         ? keptFields(existing, settings)
         : newSecretFields(generated.verifier, existing, overview, overlapMs);
-    const record = { verifier: null, ...secretFields, name, role, read, write };
-    const command = setUser(record);
-    if (!isUserCommand(command)) {
+    const requested = { verifier: null, ...secretFields, name, role, read, write };
+    if (!isUserCommand(setUser(requested))) {
       throw new InvalidArgumentError(
         'a user needs a name of 1 to 64 letters, digits, ".", "_", "@" and "-", not only digits; the role "operator" or ' +
           '"client"; and at most 100 prefixes of keys to read and to write',
       );
     }
 
+    // A repeated choice must not look like the initial rights again.
+    const isChoice = name === DEFAULT_USER && (settings.read ?? settings.write) !== undefined;
+    const record = isChoice ? { ...requested, ...asChosen(requested) } : requested;
+
     // A new secret goes to the other clusters of a sharded store first, and only if all of them reply (`needsAll`). A
     // call that fails cannot return the secret, and this order lets a repeated call generate another.
     const change = { name, record, timeoutMs, needsAll: false };
-    if (generated !== null) await sender.#spread({ ...change, needsAll: true }, [status]);
-    const statuses = await sender.apply(command, timeoutMs);
+    if (generated !== null) await sender.#spread({ ...change, needsAll: true }, before);
+    const statuses = await sender.apply(setUser(record), timeoutMs);
 
     // Every change is also spread afterwards, with a fresh shard map: a group that joins meanwhile is either in that
     // map or copies the new record. The exception is an operator who has replaced its own secret, and can no longer
     // connect.
     const canStillConnect = generated === null || parseUserSecret(ownSecret)?.name !== name;
-    if (canStillConnect) await sender.#spread(change, statuses);
+    if (canStillConnect) await sender.#spread(change, [...before, ...statuses]);
     return generated?.secret ?? null;
   }
 
   /**
-   * Removes a user and closes its connections. Certificates that name it are refused until it is added again. Below
-   * cluster version 3 they count as those of the default user instead.
+   * Removes a user and closes its connections. Certificates that name it are refused until it is added again.
+   * @throws InvalidArgumentError below cluster version 3, if the user's certificate alone would then have the rights of
+   * the user "default".
    */
   async remove(name: string, options: Limit = {}): Promise<void> {
     if (!isUserCommand(removeUser(name))) {
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
     }
 
-    const { statuses, clientOf } = this.#cluster;
+    const { clientOf } = this.#cluster;
     const [sender, timeoutMs] = await this.#begin("users.remove", options);
+    const { users, remembersRemoved, status } = await sender.read(timeoutMs);
+    const before = await sender.#awaitMaps([status], timeoutMs);
+    checkOwnsUsers(before);
+    const isNamedUser = name !== DEFAULT_USER && users.some((user) => user.name === name);
+    const becomesDefault = isNamedUser && !remembersRemoved && hasDefaultRights(users);
+    if (becomesDefault && (await sender.#isCertificateEnough())) throw forgottenRemovalError(name);
+
     const change = { name, record: null, timeoutMs, needsAll: false };
     let changed: readonly NodeStatus[];
     try {
@@ -220,28 +257,44 @@ export class ClusterUsers {
       // store. So remove it from the other clusters too, and succeed if one of them still had it.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
       if (!isUnknown || !clientOf) throw error;
-      const wasElsewhere = await sender.#spread(change, await statuses());
+      checkSpreadable(name, before);
+      const wasElsewhere = await sender.#spread(change, before);
       if (wasElsewhere) return;
       throw error;
     }
-    await sender.#spread(change, changed);
+    const after = [...before, ...changed];
+    checkSpreadable(name, after);
+    await sender.#spread(change, after);
+  }
+
+  /** Whether some port of the cluster admits a caller that has nothing but a certificate. */
+  async #isCertificateEnough(): Promise<boolean> {
+    // A cluster that has users and no secret has TLS.
+    const { secret, statuses } = this.#cluster;
+    return secret === undefined || (await statuses()).some(({ etcd }) => etcd && "isCertificateEnough" in etcd);
   }
 
   /**
-   * Applies a change to the other clusters of a sharded store, and returns whether one was changed. After a restart, a
-   * replica shows its shard map only once it has caught up, so this waits for that. If no replica catches up in time,
-   * the map's leader spreads the change later.
+   * Returns statuses that show this cluster's part in a sharded store. After a restart, a replica shows that only once
+   * it has caught up. If none does in time, the result is the latest statuses.
    */
-  async #spread(change: UserChange, latest: readonly NodeStatus[]): Promise<boolean> {
-    const { clientOf, runtime, statuses } = this.#cluster;
-    if (clientOf === undefined) return false;
-    const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: change.timeoutMs };
-    await poll(runtime.clock, limits, async () => {
-      if (showsAllMaps(latest)) return true;
-      latest = await statuses();
+  async #awaitMaps(known: readonly NodeStatus[], timeoutMs: number): Promise<readonly NodeStatus[]> {
+    const { runtime, statuses } = this.#cluster;
+    let latest = known;
+    await poll(runtime.clock, { intervalMs: CATCH_UP_POLL_MS, timeoutMs }, async () => {
+      if (!showsAllMaps(latest)) latest = [...known, ...(await statuses())];
       return showsAllMaps(latest);
     });
-    return spreadUser(change, latest, clientOf);
+    return latest;
+  }
+
+  /**
+   * Applies a change to the other clusters of a sharded store, and returns whether one was changed. If the
+   * statuses do not show the map yet, its leader spreads the change later.
+   */
+  async #spread(change: UserChange, statuses: readonly NodeStatus[]): Promise<boolean> {
+    const { clientOf } = this.#cluster;
+    return clientOf !== undefined && spreadUser(change, statuses, clientOf);
   }
 
   /**

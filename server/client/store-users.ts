@@ -1,11 +1,13 @@
 // Repeats the change of a user in every cluster of a sharded store, because each cluster has its own table of users.
 // cluster-users.ts changes the cluster with the shard map itself, and calls `spreadUser` for the others.
 
-import { KvraftError, type CallOptions } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, type CallOptions } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
+import { USERS_GROUP } from "../config/settings.js";
 import type { UserRecord } from "../protocol/admin.js";
 import { placeOf } from "../protocol/shards.js";
 import { holdsMapOf, type GroupStatus, type NodeStatus } from "../protocol/status.js";
+import { UnavailableError } from "../protocol/unavailable.js";
 import { isSameOverlap, isSameUser, removeUser, setUser, type UserCommand } from "../users/users.js";
 
 /** The parts of a client of one cluster that this file needs. */
@@ -38,6 +40,37 @@ export function showsAllMaps(statuses: readonly NodeStatus[]): boolean {
   const conclusive = kvReplicas.filter(({ replica }) => replica.isCaughtUp !== false || replica.sharding?.hasMap);
   const decidedGroups = new Set(conclusive.map(({ group }) => group));
   return kvReplicas.every(({ group }) => decidedGroups.has(group));
+}
+
+/**
+ * Checks that these are not the statuses of a shard group's cluster that lacks the map. A change there would reach no
+ * other cluster, and the map's leader would undo it. @throws InvalidArgumentError
+ */
+export function checkOwnsUsers(statuses: readonly NodeStatus[]): void {
+  const replicas = replicasIn(statuses).filter(({ group }) => group !== USERS_GROUP);
+  const roles = replicas.flatMap(({ replica }) => replica.sharding ?? []);
+  const [first] = roles;
+  if (first === undefined || roles.some(({ hasMap }) => hasMap)) return;
+
+  // A group does not learn that it has left its store. A cluster that has no shards, and serves other groups, probably
+  // has, and must be able to manage the users of those.
+  const shardedGroups = new Set(replicas.filter(({ replica }) => replica.sharding).map(({ group }) => group));
+  const hasOtherGroups = replicas.some(({ group }) => !shardedGroups.has(group));
+  if (hasOtherGroups && roles.every(({ shards }) => shards.length === 0)) return;
+
+  throw new InvalidArgumentError(
+    `no user is changed, because this cluster is group ${first.name} of a sharded store, and gets its users from the ` +
+      "cluster with the shard map; connect to that cluster",
+  );
+}
+
+/** @throws UnavailableError unless these statuses show which other clusters a user must be removed from. */
+export function checkSpreadable(name: string, statuses: readonly NodeStatus[]): void {
+  if (showsAllMaps(statuses)) return;
+  throw new UnavailableError(
+    `user "${name}" is gone from this cluster, but if that is part of a sharded store, the removal has not reached the ` +
+      'others, because a key/value group has not caught up; repeat it once "kvraft status" shows a leader for each group',
+  );
 }
 
 function replicasIn(statuses: readonly NodeStatus[]): { group: string; replica: GroupStatus }[] {

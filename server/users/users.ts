@@ -188,6 +188,11 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
     return isDefaultOpen(this.#users.size, this.find(DEFAULT_USER));
   }
 
+  /** Takes all rights from the default user, unless it has been removed. Only a restore may call this. */
+  closeDefault(): void {
+    if (this.#users.has(DEFAULT_USER)) this.#users.set(DEFAULT_USER, { ...INITIAL_USER, read: [], write: [] });
+  }
+
   list(): UserRecord[] {
     return [...this.#users.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }

@@ -130,8 +130,9 @@ test("each change prints the resulting rights, and the manual's command restrict
   expect(JSON.parse(granted.out)).toMatchObject({ read: ["api/", "app/"], write: [] });
 
   const half = await type("kvraft user add default --read public/");
-  expect(half.out).toContain("user default reads public/; it writes all keys\n");
-  expect(half.err).toContain("may read or write every key");
+  expect(half).toMatchObject({ code: 2, err: expect.stringContaining("could still write every key") });
+  expect((await type("kvraft user add default --read public/ --write-all")).err).toContain("read or write every key");
+  expect(await type("kvraft user add default --grant --read news/")).toMatchObject({ code: 0 });
   expect((await type(restrictDefault)).out).toContain("user default reads public/; it writes nothing\n");
   expect(await type("kvraft user list")).toMatchObject({ out: expect.stringMatching(/public\/ +nothing/), err: "" });
 });

@@ -152,7 +152,9 @@ test("an operator's certificate is logged once for each connection to the etcd p
   const authority = new Authority("the cluster's");
   const tls = authority.issue("1", "127.0.0.1");
   const cluster = await EtcdNodes.start(1, { tls, logger: trail.logger });
-  await closed(connect({ nodes: cluster.nodes.addresses, tls })).users.set("olga", { role: "operator" });
+  const { users } = closed(connect({ nodes: cluster.nodes.addresses, tls }));
+  await users.set("default", ALL_KEYS);
+  await users.set("olga", { role: "operator" });
   for (const name of ["olga", "olga", "ann"]) {
     const etcd = closed(new EtcdClient({ port: cluster.port(1), tls: authority.issue(name) }));
     for (let i = 0; i < 3; i++) await etcd.call("status");

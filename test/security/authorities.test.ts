@@ -58,8 +58,8 @@ describe("a certificate of the etcd port's own authority never counts as a node'
     expect(cluster.url(1)).toBe(`https://127.0.0.1:${cluster.port(1)}`);
     await put(as(apiServer), "as default");
     const { users } = native();
-    await users.set(API_SERVER, { write: ["/registry/"] });
     await users.remove("default");
+    await users.set(API_SERVER, { write: ["/registry/"] });
     for (const protocol of PROTOCOLS) {
       await put(as(apiServer, protocol), "/registry/pods");
       await expect(put(as(apiServer, protocol), "other")).rejects.toMatchObject(DENIED);
@@ -120,8 +120,8 @@ describe("an etcd port that allows passwords refuses a caller with neither a pas
   ])("with %s", async (_what, options, authority) => {
     const { as, native, linesWith } = await start({ ...options, secret: SECRET, etcdAllowPassword: true });
     const { users } = native();
-    const secret = (await users.set("web", { write: ["a/"] })) as string;
     await users.remove("default");
+    const secret = (await users.set("web", { write: ["a/"] })) as string;
     const web = as();
     await web.login("web", secret);
     await put(web, "a/1");

@@ -121,6 +121,7 @@ describe("by default, the etcd port accepts the same certificates as the native 
     const owner = closed(
       connect({ nodes: cluster.nodes.addresses, tls: tlsOf("1"), secret: secret?.peer, runtime: stallFreeRuntime() }),
     );
+    await owner.users.set("default", { read: [""], write: [""] });
     await owner.users.set("web", { read: ["a/"] });
     const as = (tls: object, protocol: (typeof PROTOCOLS)[number] = "grpc") =>
       closed(new EtcdClient({ port: cluster.port(1), protocol, tls: { ...tls, servername: "kv1" } }));

@@ -27,6 +27,7 @@ describe("a removed user's certificate gets nothing on either port, until the us
     const nodes = cluster.nodes.addresses;
     const owner = closed(connect({ nodes, tls: authority.issue("1"), secret: secret?.peer }));
     await owner.clerk.put("payroll", "5000");
+    await owner.users.set("default", { read: [""], write: [""] });
     const tls = authority.issueFor({ commonName: "web", names: ["web.example.com"] });
     const native = (own = tls) => closed(connect({ nodes, tls: own, secret: secret?.client }));
     const etcd = closed(new EtcdClient({ port: cluster.port(1), tls: { ...tls, servername: "kv1" } }));
@@ -165,7 +166,7 @@ test(
     expect(await run("user", "remove", "ann")).toContain("kvraft user add ann --read= --write=");
     expect((await cluster.node(1).userTable()).removed).toEqual([]);
     await run("user", "add", "ann", "--read", "", "--write", "");
-    await run("user", "add", "default", "--read", "public/");
+    await run("user", "add", "default", "--read", "public/", "--write-all");
     expect(await warnings()).toEqual([true, true]);
     await run("user", "add", "default", "--write", "");
     expect(await warnings()).toEqual([false, false]);

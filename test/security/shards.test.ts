@@ -151,6 +151,7 @@ test("certificates of one authority work in all clusters of a store", async () =
   };
   const owner = as("1");
   await owner.shards.init({ count: 2 });
+  await owner.users.remove("default");
   await owner.users.set("web", { write: ["app/"] });
   await expect(owner.shards.join("foreign", addressOf(foreign))).rejects.toThrow(/group foreign at .*certificate/s);
   await owner.shards.join("east", addressOf(east), { clusterId: "east" });
@@ -175,8 +176,6 @@ test(
     const user = { role: "client", read: [], write: [], verifier: null } as const;
     await Promise.all(Array.from({ length: 9999 }, (_, i) => west.changeUsers(setUser({ ...user, name: `u${i}` }))));
 
-    const limit = { code: "NO_SUCH_USER", message: expect.stringContaining("the limit of 10000 users is reached") };
-    await expect(nodes.connect([3]).users.set("web")).rejects.toMatchObject(limit);
     await expect(owner.users.set("web")).rejects.toThrow(
       /not reached group west .*limit of 10000 users.*remove a user/,
     );

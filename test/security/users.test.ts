@@ -140,8 +140,8 @@ describe("a certificate authenticates only the user or node it names", { tags: "
     await web.clerk.put("x", "1", LIMIT);
     await expect(web.users.list()).rejects.toMatchObject({ code: "NOT_PERMITTED" });
     const owner = as("3");
-    expect(await owner.users.set("web", { read: ["app/"] })).toBeNull();
     await owner.users.remove("default");
+    expect(await owner.users.set("web", { read: ["app/"] })).toBeNull();
     const again = as("web");
     expect(await again.clerk.get("app/x", LIMIT)).toBe("");
     await expect(again.clerk.get("x", LIMIT)).rejects.toMatchObject(DENIED);

@@ -22,8 +22,8 @@ test("a damaged node gets its data and its users back over TLS, and admits no st
   };
   await Promise.all([1, 2, 3].map(start));
   const owner = as("1");
-  await owner.users.set("web", { read: ["app/"], write: ["app/"] });
   await owner.users.remove("default");
+  await owner.users.set("web", { read: ["app/"], write: ["app/"] });
   await owner.clerk.put("secret", "s");
   await as("web").clerk.put("app/k", "a");
   await nodes.stop(3);

@@ -139,8 +139,6 @@ test("the commands read a file or a pipe, and say what does not carry over", asy
     expect.stringContaining('lacks the range from "a" to "f"'),
     expect.stringContaining('lacks the prefix "x,y"'),
     "  kvraft user add web --read 'app/,it'\\''s' --write app/",
-    expect.stringContaining("# until this runs"),
-    "  kvraft user remove default",
   ]);
   expect(readdirSync(at("new/node-3")).sort()).toEqual(["main", "node.json", "users"]);
 });
@@ -154,11 +152,12 @@ test("the printed commands give etcd's users their rights, and no others", async
   for (const [name, roles] of Object.entries({ audit: ["viewer"], dash: ["dash"], idle: [], web: ["app"] })) {
     model.add("authUsers", name, message(name, "bcrypt", roles));
   }
-  const flags = ["--nodes", "1=127.0.0.1:7001", "--data-dir", scratch()];
+  const secret = "the secret of the new cluster";
+  const nodes = await TestNodes.prepare(1, { secret });
+  const flags = ["--nodes", `1=127.0.0.1:${nodes.addresses[0].port}`, "--data-dir", nodes.dataDir];
   const { out } = await kvraft(["restore", "-", ...flags], {}, { input: fileOf(model) });
 
-  const secret = "the secret of the new cluster";
-  const nodes = await TestNodes.start(1, { secret });
+  await nodes.start(1);
   const environment = { KVRAFT_NODES: `127.0.0.1:${nodes.addresses[0].port}`, KVRAFT_SECRET: secret };
   const run = (words: string[]) => kvraft([...words, "--timeout", "60s"], environment);
   for (const [, command] of out.matchAll(/^ {2}kvraft (user .*)/gm)) {
@@ -167,6 +166,7 @@ test("the printed commands give etcd's users their rights, and no others", async
   expect(JSON.parse((await run(["user", "list", "--json"])).out)).toMatchObject([
     { name: "audit", role: "client", read: [""], write: [] },
     { name: "dash", role: "client", read: ["-V"], write: [] },
+    { name: "default", role: "client", read: [], write: [] },
     { name: "idle", role: "client", read: [], write: [] },
     { name: "web", role: "client", read: ["app/"], write: ["app/"] },
   ]);

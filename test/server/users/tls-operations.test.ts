@@ -30,6 +30,7 @@ async function startCluster(settings: Partial<NodeOptions> = {}) {
   };
   await until(WAIT_MS, "the cluster has formed", () => nodes.all.every((node) => node.status().clusterIdentity));
   const { users } = as("1");
+  await users.remove("default");
   await users.set("ada", { role: "operator" });
   await users.set("web", { read: [""], write: [""] });
   const expectPeersOnly = async (method: string, args: unknown): Promise<void> => {
@@ -85,6 +86,7 @@ test("with TLS, an ordinary user calls an open state machine, and no other group
     return client;
   };
   await until(WAIT_MS, "the cluster has formed", () => node.status().clusterIdentity);
+  await as("1").users.set("default", { read: [""], write: [""] });
   await as("1").users.set("web", { read: ["web/"] });
 
   const user = as("web");

@@ -209,7 +209,10 @@ test(
         join(dataDir, "g2", "cluster.json"),
         ...PATIENTLY,
       ]);
-      expect(partly).toMatchObject({ code: 0, err: expect.stringContaining("this changes only group g2") });
+      expect(partly).toMatchObject({
+        code: Exit.usage,
+        err: expect.stringContaining("is group g2 of a sharded store"),
+      });
       expect(await run(`shards move ${shardOf("b/1", 64)} g1`)).toMatchObject({ code: 0 });
     });
     expect((await kvraft(["inspect", dataDir])).out).toContain(join("g2", "node-1", "kv"));

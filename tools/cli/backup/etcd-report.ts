@@ -89,8 +89,7 @@ export function describeUsers({ isAuthEnabled, users, roles }: EtcdContents): st
     `${what}; etcd required a login, so start the nodes with a secret or with TLS`,
     `${advice}:`,
     ...lines,
-    "  # until this runs, a certificate that names no user may read and write every key",
-    "  kvraft user remove default",
+    "a certificate that names no user counts as the user default, which begins without rights",
   ];
 }
 

@@ -23,6 +23,7 @@ import {
   type Setting,
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
+import { hasDefaultRights } from "../../../server/client/default-user.js";
 import { isDefaultOpen, OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
 import { DEFAULT_USER, parseUserSecret, verifierOf } from "../../../transport/index.js";
 import { readFlags, warn, type Texts } from "../command.js";
@@ -109,20 +110,7 @@ async function runAction(
   texts: Texts,
   outside: Outside,
 ): Promise<CommandResult> {
-  if (action !== "list") await warnIfOneGroup(context, outside);
   return (actions[action] as Action)(context, name, texts, outside);
-}
-
-/**
- * Warns if the command changes only one group of a sharded store. Only the cluster with the shard map passes a change
- * on to the others, so a user that is removed elsewhere keeps most of its access.
- */
-async function warnIfOneGroup({ client, limits }: ClientContext, outside: Outside): Promise<void> {
-  const { status } = await client.users.read(limits.timeoutMs);
-  const parts = Object.values(status.groups).flatMap(({ sharding }) => sharding ?? []);
-  if (parts.length === 0 || parts.some(({ hasMap }) => hasMap)) return;
-  const advice = "to change all groups, connect to the cluster with the shard map";
-  warn(outside, `this changes only group ${parts[0]?.name} of a sharded store; ${advice}`);
 }
 
 /** Adds a user, or changes an existing one. */
@@ -175,12 +163,8 @@ function requestedRights(flags: Resolved<typeof userFlags>, outside: Outside): R
 
 /** Returns the change for --grant, which keeps the user's prefixes and adds those that they do not cover yet. */
 function addedTo(user: ListedUser, granted: RightsChange): RightsChange {
-  const change = { ...granted };
-  for (const right of RIGHTS) {
-    const wanted = granted[right];
-    if (wanted !== undefined) change[right] = [...user[right], ...uncovered(wanted, user[right])];
-  }
-  return change;
+  const extended = (right: keyof Rights): string[] => [...user[right], ...uncovered(granted[right] ?? [], user[right])];
+  return { read: extended("read"), write: extended("write") };
 }
 
 /** A user that `add` has stored. `secret` is null unless the user has got a new one. */
@@ -273,11 +257,10 @@ async function remove(
   await client.users.remove(name, limits);
 
   // A cluster remembers removed users only from version 3 of its protocol on. Before that, it treats their certificates
-  // like those of any unknown name, as the user "default". The remedy is to add the user again, without any rights.
-  const defaultUser = users.find((user) => user.name === DEFAULT_USER);
-  const hasDefaultRights = defaultUser !== undefined && defaultUser.read.length + defaultUser.write.length > 0;
-  if (!remembersRemoved && name !== DEFAULT_USER && hasDefaultRights) {
-    const what = `below cluster version 3, a certificate that names ${name} now has the rights of user default`;
+  // like those of any unknown name, as the user "default". If a certificate alone admits a caller, `remove` has
+  // refused. So this concerns only callers that also have the clients' secret.
+  if (!remembersRemoved && name !== DEFAULT_USER && hasDefaultRights(users)) {
+    const what = `below cluster version 3, a caller with the clients' secret and a certificate that names ${name} now has the rights of user default`;
     const command = shell`kvraft user add ${name} --read= --write=`;
     warn(outside, `${what}; if there is one, run "${command}"`);
   }
