@@ -32,8 +32,10 @@ export interface AuthHost {
   readonly needsCertificate: boolean;
   /** Whether a caller with a certificate needs no token, even if the cluster has a secret. */
   readonly isCertificateEnough: boolean;
-  /** Whether a certificate that the port has verified is a node's, and grants every right. */
+  /** Whether a certificate that the port has verified has a node's name. It then grants every right. */
   isNode(certificate: X509Certificate): boolean;
+  /** Returns the reason why such a certificate, with these numeric names, is no node's after all, or null. */
+  refusalOfNode?(ids: readonly string[]): string | null;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: AuthUsers | null;
   /** Runs an operator command. @throws KvraftError (NOT_PERMITTED, BUSY) */

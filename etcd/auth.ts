@@ -19,7 +19,7 @@
 import type { X509Certificate } from "node:crypto";
 
 import { getOrMake, Shares, timeOfDay } from "../runtime/index.js";
-import { clientNamesOf, clientOf, DEFAULT_USER, parseUserSecret, Passwords } from "../transport/index.js";
+import { clientNamesOf, clientOf, DEFAULT_USER, nodeIdsIn, parseUserSecret, Passwords } from "../transport/index.js";
 import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
 import { supports } from "../service/internal.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
@@ -121,6 +121,12 @@ export function authService(replica: Replica, host: AuthHost): AuthService & { c
   };
 }
 
+interface ParsedCertificate {
+  readonly isNode: boolean;
+  readonly nodeIds: readonly string[];
+  readonly names: string[];
+}
+
 class Authenticator {
   readonly confirmation: Confirmation;
   readonly #host: AuthHost;
@@ -130,7 +136,7 @@ class Authenticator {
   readonly #userPasswords = new UserPasswords();
   readonly #signed: SignedTokens;
   /** Parsing a certificate's names is too slow for every call. */
-  readonly #certificates = new WeakMap<X509Certificate, { readonly isNode: boolean; readonly names: string[] }>();
+  readonly #certificates = new WeakMap<X509Certificate, ParsedCertificate>();
   /** Each connection has its own certificate object, and its first call counts as its login. */
   readonly #loggedIn = new WeakSet<X509Certificate>();
   /**
@@ -206,9 +212,7 @@ class Authenticator {
   /** Checks a call's certificate or token against the users that the node has now. */
   #identityOf(credentials: Credentials): Identity | Refusal {
     const { token = "", certificate } = credentials;
-    if (this.#isByCertificate(credentials)) {
-      return certificate !== undefined && this.#parse(certificate).isNode ? OWNER : this.#clientOf(certificate);
-    }
+    if (this.#isByCertificate(credentials)) return this.#holderOf(certificate);
 
     // The token's kind says with which secret the caller has logged in.
     const kind = token[0];
@@ -235,6 +239,18 @@ class Authenticator {
     // Only the HMAC token is left (`TokenKind.userSecret`).
     const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.of(kind, user)));
     return accepted ? { user, secret: accepted.secret } : outdatedToken(user);
+  }
+
+  /** Identifies a caller that has no token. */
+  #holderOf(certificate: X509Certificate | undefined): Identity | Refusal {
+    const parsed = certificate && this.#parse(certificate);
+    if (parsed?.isNode !== true) return this.#clientOf(certificate);
+    const reason = this.#host.refusalOfNode?.(parsed.nodeIds) ?? null;
+    if (reason === null) return OWNER;
+
+    // The number is no node's. Another name in the certificate may still be a user's.
+    const client = this.#clientOf(certificate);
+    return client instanceof Refusal || client.user.name === DEFAULT_USER ? new Refusal(reason) : client;
   }
 
   #noSuchUser(name: string): Refusal {
@@ -355,9 +371,10 @@ class Authenticator {
     return typeof client === "string" ? new Refusal(client) : { user: client.user, names };
   }
 
-  #parse(certificate: X509Certificate): { readonly isNode: boolean; readonly names: string[] } {
+  #parse(certificate: X509Certificate): ParsedCertificate {
     return getOrMake(this.#certificates, certificate, () => ({
       isNode: this.#host.isNode(certificate),
+      nodeIds: nodeIdsIn(certificate),
       names: clientNamesOf(certificate),
     }));
   }

@@ -36,6 +36,7 @@ const LISTEN_OPTIONS = [
   "roundTripMs",
   "forwarding",
   "anyNodeId",
+  "knownNodes",
   "onPeer",
   "onPeerGone",
   "onStranger",

@@ -269,7 +269,7 @@ export class Dial implements ChannelOwner {
     const helloBytes = encodeHello({
       clusterId,
       role,
-      name: role === "client" ? (credential.name ?? "") : name,
+      name: role === "client" ? (credential.name ?? this.#target.keyring.nodeId ?? "") : name,
       expectNodeId,
       proving: credential.proving,
       nodesKey: credential.nodesKey,

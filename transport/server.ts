@@ -15,7 +15,7 @@ import {
   timeOfDay,
 } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
-import type { AuthPolicy, Users } from "./auth/auth-policy.js";
+import type { AuthPolicy, NodeCertificates, Users } from "./auth/auth-policy.js";
 import { chainOf, type Chain } from "./auth/authorities.js";
 import type { ConnectionBudget } from "./limits/connection-budget.js";
 import { authorityWithdrawn, DisconnectedError, FrameError, RefusedError } from "./errors.js";
@@ -51,6 +51,8 @@ export interface ListenOptions extends EndpointOptions {
   members?: readonly string[];
   /** @internal Accepts every numeric node id and no other name, for a cluster whose members change. */
   anyNodeId?: boolean;
+  /** @internal Limits the callers whose numeric id is no member's. */
+  knownNodes?: NodeCertificates | undefined;
   /** @internal Called with the id and the address of each peer that has authenticated. */
   onPeer?: (nodeId: string, advertised: string) => void;
   /** @internal Like `onPeer`, for a node that has authenticated, but is refused because it is of another cluster. */
@@ -170,7 +172,7 @@ class TcpServer implements TransportServer, SessionHost {
   #onIdle: (() => void) | undefined;
 
   constructor(options: ListenOptions) {
-    const { nodeId, server, members, users, port = 0 } = options;
+    const { nodeId, server, members, anyNodeId, knownNodes, users, port = 0 } = options;
     checkName("nodeId", nodeId);
     portNumber(port, "port");
     this.endpoint = resolveEndpoint(options);
@@ -186,7 +188,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.#options = options;
     this.nodeId = nodeId;
     this.forwarding = options.forwarding;
-    this.authPolicy = { keyring, timeOfDay: () => timeOfDay(runtime), members, anyNodeId: options.anyNodeId, users };
+    this.authPolicy = { keyring, timeOfDay: () => timeOfDay(runtime), members, anyNodeId, knownNodes, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();
     this.#unsubscribeFromKeyring = keyring.onChange((isWithdrawn) => this.#onKeysChanged(isWithdrawn));

@@ -197,13 +197,15 @@ export class Session implements ChannelOwner, CountedConnection {
   }
 
   #makeRequests(): Requests {
-    const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
+    const { role, name, maxFrameBytes, onBehalfOf } = this.hello as Hello;
+    const { knownNodes } = this.#host.authPolicy;
     const sender = {
       caller: this.caller as Caller,
       services: this.#host.services[role],
       maxFrameBytes,
       forwarder: this.#makeForwarder(),
       isForwarded: onBehalfOf !== undefined,
+      mayCall: role === "peer" && knownNodes ? (route: string) => knownNodes.mayCall(name, route) : undefined,
     };
     return new Requests(this.#host, this.#channel, sender);
   }

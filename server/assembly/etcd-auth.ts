@@ -10,7 +10,8 @@ export function authHostOf({
   keyring,
   users,
   access,
-}: Pick<NodeParts, "config" | "keyring" | "users" | "access">): AuthHost {
+  knownNodes,
+}: Pick<NodeParts, "config" | "keyring" | "users" | "access" | "knownNodes">): AuthHost {
   const hasTls = (config.etcdTls ?? config.tls) !== undefined;
   const hasOwnAuthority = config.etcdTls?.hasOwnAuthority === true;
   const allowsPassword = config.etcd?.allowsPassword === true;
@@ -23,6 +24,7 @@ export function authHostOf({
     needsCertificate: hasTls && !allowsPassword,
     isCertificateEnough: hasOwnAuthority || (hasTls && allowsPassword),
     isNode: (certificate) => acceptsNodes && namesAnyNode(certificate, keyring.tls?.nodeName),
+    refusalOfNode: (ids) => knownNodes.refusalOf(ids)?.message ?? null,
     users,
     operate: (caller, what, act) => access.operate(caller, what, act),
     logLogin: (caller) => access.audit.recordLogin(caller, "etcd"),

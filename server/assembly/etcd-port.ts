@@ -26,6 +26,7 @@ type EtcdParts = StatusParts &
     | "group"
     | "clients"
     | "access"
+    | "knownNodes"
     | "keyring"
     | "credentials"
     | "transportOptions"

@@ -27,6 +27,7 @@ type ListenerParts = Pick<
   | "listed"
   | "users"
   | "access"
+  | "knownNodes"
   | "rotation"
   | "backups"
   | "metrics"
@@ -84,6 +85,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     ...parts.transportOptions,
     connectionBudget: parts.connectionBudget,
     ...parts.peers.listenOptions,
+    knownNodes: parts.knownNodes,
     // A client whose login is refused cannot poll the members, so `pollObserver` is told of such logins.
     users: parts.users === null ? undefined : usersOfPort(parts.users, pollObserver),
     // Without authentication every client is an operator, and a connection is no login.

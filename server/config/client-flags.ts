@@ -56,4 +56,17 @@ export function clientFlagsOf(
   return (isLocal) => (isLocal ? local : remote);
 }
 
+/**
+ * Returns the flags of the command that adds the node with these settings to its cluster. If only a numeric name marks
+ * the nodes' certificates, this node's own has no rights yet, so the command needs another.
+ */
+export function flagsToAddNode(config: Omit<ClusterConfig, "nodes">): ClientFlags {
+  const { secret, secretFile, tls } = config;
+  const own = clientFlagsOf(config)(/* isLocal */ true);
+  if (tls === undefined || (secret ?? secretFile ?? tls.nodeName) !== undefined) return own;
+
+  const { flags, note, variables = [] } = clientFlagsOf(config)(/* isLocal */ false);
+  return { flags, note, variables: [...variables.slice(0, -1), `${variables.at(-1)} of a member or an operator`] };
+}
+
 const variableOf = (flag: string): string => `KVRAFT_${flag.slice(2).replaceAll("-", "_").toUpperCase()}`;

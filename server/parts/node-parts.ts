@@ -4,7 +4,14 @@
 import type { DesiredMembers } from "../../consensus/index.js";
 import type { Front } from "../../etcd/index.js";
 import type { Runtime } from "../../runtime/index.js";
-import type { ConnectionBudget, ConnectOptions, Keyring, Logger, TransportServer } from "../../transport/index.js";
+import type {
+  ConnectionBudget,
+  ConnectOptions,
+  Keyring,
+  Logger,
+  NodeCertificates,
+  TransportServer,
+} from "../../transport/index.js";
 import type { NodeBackups } from "../backup/node-backups.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { Group } from "../group/group.js";
@@ -62,6 +69,7 @@ export interface NodeParts {
   readonly keyring: Keyring;
   readonly rotation: Pick<Rotation, "status" | "overview">;
   readonly access: Access;
+  readonly knownNodes: NodeCertificates;
   readonly events: EventRelay;
   readonly transport: TransportServer;
   readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory" | "keyring">;

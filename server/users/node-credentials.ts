@@ -51,7 +51,7 @@ export class NodeCredentials {
   #settings: CredentialSettings = {};
 
   constructor(config: ResolvedNode, settings: CredentialSettings, clock: Clock, logger: Logger) {
-    this.keyring = new Keyring(config);
+    this.keyring = new Keyring(config, String(config.myid));
     this.etcdKeyring = config.etcdTls === undefined ? this.keyring : new Keyring({ tls: config.etcdTls });
     this.#config = config;
     this.#clock = clock;

@@ -16,7 +16,7 @@ import type { X509Certificate } from "node:crypto";
 
 import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
+import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID, nodeIdsIn } from "./certificates.js";
 import {
   nodeCredentialFor,
   noCredential,
@@ -67,6 +67,24 @@ const DEFAULT_USERS: Users = {
   find: (name) => (name === DEFAULT_USER ? { role: "client", verifier: null } : undefined),
 };
 
+/** @internal What a client's hello says of its part in a sharded store. Nothing proves it. */
+export interface NodeClaim {
+  /** Whether the client is a node of another cluster. */
+  readonly isNode: boolean;
+  /** The identity of the cluster that the client expects. */
+  readonly clusterIdentity: string | null;
+}
+
+/** @internal Tells the certificates of nodes from others that have a numeric name. */
+export interface NodeCertificates {
+  /** Whether the node with this id has every right. */
+  isKnown(id: string): boolean;
+  /** Whether the peer with this id may make this call now. */
+  mayCall(id: string, route: string): boolean;
+  /** Returns null if a client whose certificate has these ids is the owner, and otherwise the reason why it is not. */
+  refusalOf(ids: readonly string[], claim?: NodeClaim): RefusedError | null;
+}
+
 /** The settings from which a server decides which callers to accept. */
 export interface AuthPolicy {
   readonly keyring: Keyring;
@@ -79,6 +97,8 @@ export interface AuthPolicy {
    * certificate would pass for a node's.
    */
   readonly anyNodeId?: boolean | undefined;
+  /** Judges the ids that `anyNodeId` accepts. By default, each has every right. */
+  readonly knownNodes?: NodeCertificates | undefined;
   /** The known users. By default, every authenticated caller is a client. */
   readonly users?: Users | undefined;
 }
@@ -109,14 +129,31 @@ export function authMethodsFor(
   // certificate, which means that the cluster has no TLS either, and so no authentication at all.
   const { keyring } = authPolicy;
   if (keyring.secret === undefined) {
-    const isOwner = certificate === undefined || isNodeCertificate(certificate, authPolicy);
-    return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
+    const caller = certificate === undefined ? OWNER : identifyByCertificate(hello, authPolicy, certificate);
+    return [{ credential: noCredential, caller }];
   }
 
   if (hello.proving === "user") return userMethods(hello, authPolicy);
 
   // The caller will prove a shared secret. While the secret is being changed, the previous one counts too.
   return keyring.secrets.flatMap((each) => sharedSecretMethods(each, () => identifyClient(authPolicy, certificate)));
+}
+
+/** Identifies a client of a cluster that has no secret. */
+function identifyByCertificate(
+  { name, clusterIdentity = null }: Hello,
+  authPolicy: AuthPolicy,
+  certificate: X509Certificate,
+): AuthMethod["caller"] {
+  if (!isNodeCertificate(certificate, authPolicy)) return identifyClient(authPolicy, certificate);
+
+  const ids = nodeIdsIn(certificate);
+  const refusal = authPolicy.knownNodes?.refusalOf(ids, { isNode: ids.includes(name), clusterIdentity }) ?? null;
+  if (refusal === null) return OWNER;
+
+  // The number is no node's. Another name in the certificate may still be a user's.
+  const client = identifyClient(authPolicy, certificate);
+  return client instanceof RefusedError || client.name === DEFAULT_USER ? refusal : client;
 }
 
 /** Returns the methods for a caller that says that it is a node. */
@@ -132,6 +169,13 @@ function nodeMethods(
     throw new RefusedError(
       "auth",
       `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
+    );
+  }
+
+  if (onBehalfOf !== undefined && authPolicy.knownNodes?.isKnown(name) === false) {
+    throw new RefusedError(
+      "busy",
+      `node "${name}" cannot forward calls, because this node does not know it as a member`,
     );
   }
 

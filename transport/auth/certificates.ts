@@ -14,9 +14,14 @@ export function namesNode(certificate: X509Certificate, id: string, nodeName: st
   return hostNamesIn(certificate).includes(nodeName.replace(ID, () => id).toLowerCase());
 }
 
-/** Whether a certificate is that of some node. A user's name is never all digits. */
+/** Returns the names in a certificate that have the form of a node's id. A user's name is never all digits. */
+export function nodeIdsIn(certificate: X509Certificate): string[] {
+  return namesIn(certificate).filter((name) => NODE_ID.test(name));
+}
+
+/** Whether a certificate has the name of a node, whatever its id. */
 export function namesAnyNode(certificate: X509Certificate, nodeName: string | undefined): boolean {
-  if (nodeName === undefined) return namesIn(certificate).some((name) => NODE_ID.test(name));
+  if (nodeName === undefined) return nodeIdsIn(certificate).length > 0;
   const [before = "", after] = nodeName.toLowerCase().split(ID);
   return hostNamesIn(certificate).some((name) => {
     if (after === undefined) return name === before;

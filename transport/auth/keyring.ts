@@ -57,6 +57,11 @@ const POLL_MS = 500;
 const NO_SEALED_KEYS: readonly Uint8Array[] = [];
 
 export class Keyring {
+  /**
+   * @internal The id of the node that these keys belong to. If its certificate is its only credential, the node names
+   * that id when it calls another cluster as a client.
+   */
+  readonly nodeId: string | undefined;
   #keys: Keys;
   #secrets: readonly Secret[];
   #signingKeys: SigningKeys | undefined;
@@ -69,7 +74,8 @@ export class Keyring {
   #timer: TimerHandle | undefined;
   readonly #listeners = new Set<KeyringListener>();
 
-  constructor(keys: Keys) {
+  constructor(keys: Keys, nodeId?: string) {
+    this.nodeId = keys.secret === undefined && keys.tls !== undefined ? nodeId : undefined;
     this.#keys = keys;
     this.#secrets = secretsOf(keys);
   }
