@@ -230,6 +230,7 @@ export class JobRunner implements Job {
       if (!isAborted(error, tenure.stop)) throw error;
     } finally {
       tenure.end();
+      this.#reporter.onTenureEnd();
     }
   }
 
@@ -242,6 +243,7 @@ export class JobRunner implements Job {
 
       const plan = await this.#planner.plan(progress, stop);
       if (plan === "overwritten") continue;
+      this.#reporter.onPlanned(/* mustWait */ plan === "mustWait");
       if (plan === "mustWait") {
         await this.#store.runtime.clock.sleep(DOUBT_POLL_MS, stop);
         this.#poll.reset();
