@@ -4,6 +4,7 @@
 
 import { expect, test } from "vitest";
 
+import { OF_NODES_AND_COMMANDS } from "./operator-warnings.js";
 import { findWarningSites } from "./warning-sites.js";
 
 /** By file, a quotation from the call that warns, and why going on is right. */
@@ -28,6 +29,7 @@ const OF_THE_LIBRARY: Reasons = {
   "kvraft/client/jobs/reporter.ts": {
     "warn?.(message)": "A wall clock is wrong, and the job goes by a better one. Stopping would lose its runs.",
     LOST_AGAIN: "The period is repeated, as a job promises.",
+    LEFT_WHILE_WAITING: "No period is lost, because the next process continues the wait.",
     "it has ended in this process": "The job has stopped, and without onError it has no caller to tell.",
     "it keeps retrying": "No period is skipped, and the cause may pass.",
     "a run has lasted": "Later periods wait, and are made up.",
@@ -126,4 +128,9 @@ const sites = findWarningSites();
 test("each warning of the library has a reason why going on is right", () => {
   const ofTheLibrary = sites.filter(({ isForOperator }) => !isForOperator);
   expect(mismatchesOf(ofTheLibrary, OF_THE_LIBRARY)).toEqual([]);
+});
+
+test("each warning of nodes and commands has a reason why going on is right", () => {
+  const forOperators = sites.filter(({ isForOperator }) => isForOperator);
+  expect(mismatchesOf(forOperators, OF_NODES_AND_COMMANDS)).toEqual([]);
 });
