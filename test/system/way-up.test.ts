@@ -17,7 +17,6 @@ import { promisify, stripVTControlCharacters } from "node:util";
 
 import { expect, test } from "vitest";
 
-import { realRuntime } from "../../runtime/index.js";
 import { findCluster } from "../../server/config/find-cluster.js";
 import { UNFINISHED } from "../../server/identity/identity-file.js";
 import { connect, openStore } from "../../server/index.js";
@@ -179,19 +178,14 @@ test("kvraft cluster --from says how to copy a sharded store", async () => {
   expect(await refusalOf(scratch(), "--from", source)).toContain("kvraft restore FILE --shard-groups");
 });
 
-test("openStore warns in a sharded store's directory, and an export leads back to one process", async () => {
+test("openStore refuses a sharded store's directory, and an export leads back to one process", async () => {
   const [dataDir, file, back] = ["cluster", "keys.jsonl", "back"].map((name) => join(scratch(), name));
   const { program, config } = await startCluster(dataDir, "--shard-groups", "2", "--size", "1");
   await kvraft(["put", "k", "kept", "--config", config, ...PATIENTLY]);
   writeFileSync(file, (await kvraft(["export", "--config", config, ...PATIENTLY])).out);
   await program.kill("SIGINT");
 
-  const warnings: string[] = [];
-  const runtime = { ...realRuntime(), warn: (message: string) => void warnings.push(message) };
-  for (let i = 0; i < 2; i++) await (await openStore({ dataDir, runtime })).close();
-  const warning = expect.stringMatching(/none of the keys of the sharded store.*connect/);
-  expect(warnings).toEqual([warning, warning]);
-
+  await expect(openStore({ dataDir })).rejects.toThrow(/holds a sharded store.*connect/);
   const opening = openStore({ dataDir: join(dataDir, "g1"), shared: true });
   await expect(opening).rejects.toThrow(/sharded.*kvraft export.*kvraft import FILE --data-dir/);
   await kvraft(["import", file, "--data-dir", back, ...PATIENTLY]);
