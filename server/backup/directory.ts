@@ -21,9 +21,18 @@ import {
   realRuntime,
   errorBeforeStart,
   watchDeadline,
+  DirectoryLockedError,
 } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
-import { CorruptLogError, joinPath, openStored, PagedBytes, readStored, withAdvice } from "../../storage/index.js";
+import {
+  CorruptLogError,
+  isLockedElsewhere,
+  joinPath,
+  openStored,
+  PagedBytes,
+  readStored,
+  withAdvice,
+} from "../../storage/index.js";
 import type { OpenedState, Row, StoredState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
@@ -36,6 +45,7 @@ import { writeBackup, type BackupEntry, type BackupHeader, type BackupPart, type
 import { salvageCommand } from "../identity/only-copy.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
+import { withoutPast } from "./without-past.js";
 import { USERS_IN_DOUBT } from "./users-in-doubt.js";
 
 /**
@@ -85,7 +95,8 @@ const checkGroupNames = listOf(nonEmpty, "group names");
 /**
  * Streams a backup from a stopped node's directory, `DATA_DIR/node-ID`, and changes nothing there. **Acknowledged
  * writes may be missing**, because a majority may have stored them without this node. If the cluster still has a
- * leader, use `backup()`.
+ * leader, use `backup()`. Unless it is a salvage, it loads each key/value group to leave out deleted and expired
+ * values.
  * @throws InvalidArgumentError at once. From the stream: DirectoryLockedError if the node is running;
  * WrongDirectoryError; ConfigError if the options do not name every group; CorruptLogError; KvraftError (DATA_LOST) if
  * the newest log file is missing; FormatTooNewError.
@@ -93,6 +104,16 @@ const checkGroupNames = listOf(nonEmpty, "group names");
  * await restore(backupFromDirectory("data/node-2"), { dataDir: "new", nodes });
  */
 export function backupFromDirectory(dir: string, options: DirectoryBackupOptions = {}): AsyncIterable<Uint8Array> {
+  const parts = storedParts(dir, options);
+  return writeBackup(options.salvage === true ? parts : withoutPast(parts, Date.now()));
+}
+
+/** Like `backupFromDirectory`, with the logs and the history. It is for a caller that replays them itself. */
+export function wholeBackupFromDirectory(dir: string, options: DirectoryBackupOptions): AsyncIterable<Uint8Array> {
+  return writeBackup(storedParts(dir, options));
+}
+
+function storedParts(dir: string, options: DirectoryBackupOptions): AsyncGenerator<BackupPart> {
   checkOptions("backupFromDirectory", options, [
     ...COMMON_OPTIONS,
     "groups",
@@ -111,7 +132,7 @@ export function backupFromDirectory(dir: string, options: DirectoryBackupOptions
   kinds.set(USERS_GROUP, "system");
 
   const dirs = [nonEmpty(dir, "dir"), ...listOf(nonEmpty, "directories")(options.shardDirs ?? [], "shardDirs")];
-  return writeBackup(partsOf(dirs, kinds, options, progressOf(options)));
+  return partsOf(dirs, kinds, options, progressOf(options));
 }
 
 /** Yields the parts of the backup (format.ts). `dirs` has the directory of one node for each cluster. */
@@ -262,6 +283,7 @@ async function readCluster(
   }
 
   const throwWithAdvice = (error: unknown): never => {
+    if (error instanceof DirectoryLockedError && !isLockedElsewhere(error)) throw stillRunning(error);
     throw withAdvice(error, () => (isSalvage ? NOTHING_TO_SALVAGE : salvageAdvice(dir, kinds)));
   };
   const divergences: string[] = [];
@@ -320,6 +342,13 @@ async function readCluster(
     groups,
     nodeLosses: [...nodeFileLosses, ...divergences],
   };
+}
+
+/** The usual error advises sharing the store, which does not help a reader of its files. */
+function stillRunning(error: DirectoryLockedError): DirectoryLockedError {
+  const remedy = 'stop the node, or all programs that have the store open, or take a backup with "kvraft backup"';
+  const message = `the data directory ${error.directory} is in use by process ${error.pid}; ${remedy}`;
+  return Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
 }
 
 /** Returns the function that converts a group's stored state from an older format. */

@@ -383,10 +383,10 @@ export class GroupStore extends KvStore {
     return this.isSharded ? groupSnapshot(super.snapshot(), this.enrollment, this.#slots) : super.snapshot();
   }
 
-  override snapshotOfPresent(): Iterable<Uint8Array> {
-    if (!this.isSharded) return super.snapshotOfPresent();
-    const slots = this.#slotsSavedBy((store) => store.snapshotOfPresent());
-    return groupSnapshot(super.snapshotOfPresent(), this.enrollment, slots);
+  override snapshotOfPresent(nowMs?: number): Iterable<Uint8Array> {
+    if (!this.isSharded) return super.snapshotOfPresent(nowMs);
+    const slots = this.#slotsSavedBy((store) => store.snapshotOfPresent(nowMs));
+    return groupSnapshot(super.snapshotOfPresent(nowMs), this.enrollment, slots);
   }
 
   override canonicalSnapshot(): Iterable<Uint8Array> {

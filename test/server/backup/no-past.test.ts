@@ -3,10 +3,11 @@
 
 import { buffer } from "node:stream/consumers";
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
-import { openStore } from "../../../server/index.js";
+import { backupFromDirectory, openStore, restore } from "../../../server/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
+import { scratch } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { shardedStory } from "../../harness/sim/sharded-nodes.js";
 
@@ -72,3 +73,32 @@ test(
     expect(wordsIn(await bytesOf(client.backup()))).toEqual(["live"]);
   }),
 );
+
+test("a backup of a stopped node lacks them too, unless it is a salvage", async () => {
+  const dataDir = scratch();
+  const kv = await openStore({ dataDir });
+  await writePast(kv);
+  await kv.put("session", "gone", { ttlMs: 60_000 });
+  await kv.put("cache", "live", { ttlMs: 600_000 });
+  await kv.close();
+  expect(wordsIn(await buffer(backupFromDirectory(dataDir, { salvage: true })))).toEqual(["live", "gone"]);
+
+  const later = vi.spyOn(Date, "now").mockReturnValue(Date.now() + 120_000);
+  const backup = await buffer(backupFromDirectory(dataDir)).finally(() => later.mockRestore());
+  expect(wordsIn(backup)).toEqual(["live"]);
+
+  const restored = scratch();
+  await restore([backup], { dataDir: restored, above: 1000 });
+  await using copy = await openStore({ dataDir: restored });
+  const { entries } = await copy.list("", { withTtl: true });
+  expect(entries.map(({ key, ttlMs }) => [key, ttlMs])).toEqual([
+    ["cache", 600_000],
+    ["t/replaced", undefined],
+  ]);
+});
+
+test("a store that is open is refused, without the advice to share it", async () => {
+  const dataDir = scratch();
+  await using _ = await openStore({ dataDir, shared: true });
+  await expect(buffer(backupFromDirectory(dataDir))).rejects.toThrow(/in use by process \d+; stop the node, or all/);
+});

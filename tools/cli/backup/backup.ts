@@ -15,7 +15,7 @@ import {
   setting,
   visible,
 } from "../../../runtime/index.js";
-import { backupFromDirectory } from "../../../server/backup/directory.js";
+import { backupFromDirectory, wholeBackupFromDirectory } from "../../../server/backup/directory.js";
 import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
 import { FORMATS, type BackupOptions, type BackupProgress } from "../../../server/backup/options.js";
 import { DEFAULT_GROUP } from "../../../server/config/settings.js";
@@ -92,7 +92,8 @@ export function backupCommand(program: Command, outside: Outside): void {
         throw new InvalidArgumentError("give either --from-dir or --data-dir, not both");
       }
       const plain: Begin = (options) => backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
-      const forEtcd: Begin = (options) => toEtcdFormat(plain(options), group, Date.now(), options.signal);
+      const whole: Begin = (options) => wholeBackupFromDirectory(fromDir, { ...options, ...stored, onLoss });
+      const forEtcd: Begin = (options) => toEtcdFormat(whole(options), group, Date.now(), options.signal);
       await write(isEtcd ? forEtcd : plain, plain);
       warn(outside, MAY_LACK_WRITES);
       return Exit.ok;

@@ -6,7 +6,7 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 
 import { shell } from "../../../runtime/index.js";
-import { backupFromDirectory } from "../../../server/backup/directory.js";
+import { wholeBackupFromDirectory } from "../../../server/backup/directory.js";
 import { restore, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
@@ -43,7 +43,7 @@ export async function copyStore(
   const isDirectory = (await stat(source).catch(() => null))?.isDirectory() === true;
   const nodes = await firstAddresses(flags);
   const report = await interruptible((signal) => {
-    const backup = isDirectory ? backupFromDirectory(source, { signal }) : fileBytes(source, outside);
+    const backup = isDirectory ? wholeBackupFromDirectory(source, { signal }) : fileBytes(source, outside);
     return restore(backup, { dataDir, nodes, engine, clusterId: nodeSettings.clusterId.defaultValue, signal });
   }).catch((error: unknown) => {
     throw error instanceof ConfigError && error.field === "shardGroups" ? new ConfigError("from", NOT_SHARDED) : error;

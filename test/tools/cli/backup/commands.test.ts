@@ -4,6 +4,7 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
+import { wholeBackupFromDirectory } from "../../../../server/backup/directory.js";
 import { readBackup } from "../../../../server/backup/format.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { backupFromDirectory, connect, inspectBackup, openStore, restore } from "../../../../server/index.js";
@@ -140,7 +141,7 @@ test("a Paxos log is taken up to its first hole", async () => {
   const rows = [vote(1), vote(2), undefined, vote(4)];
   await new Promise((done) => storage.write({ ...NO_CHANGE, head: [9, 1, 0], firstIndex: 1, rows }, done));
   await storage.close();
-  const { entries } = (await readBackup(backupFromDirectory(dir))).groups[0]!;
+  const { entries } = (await readBackup(wholeBackupFromDirectory(dir, {}))).groups[0]!;
   expect(entries.map(([term, type, data]) => [term, type, ...data].join())).toEqual(["5,0,1", "5,0,2"]);
 });
 
