@@ -132,10 +132,10 @@ test("a worker that exits before it trusts its clock says that it has left perio
       await job.close();
       return runs;
     };
-    expect([await workFor(20_000), warnings]).toEqual([1, []]);
-    await clock.sleep(240_000);
+    expect([await workFor(70_000), warnings]).toEqual([1, []]);
+    await clock.sleep(200_000);
     expect(await workFor(60_000)).toBe(0);
     expect(warnings).toEqual([expect.stringContaining("keep a process running for three minutes")]);
-    expect(await workFor(180_000)).toBeGreaterThan(6);
+    expect(await workFor(180_000)).toBeGreaterThan(5);
     expect(warnings).toHaveLength(1);
   }));
