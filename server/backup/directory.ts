@@ -346,7 +346,7 @@ async function readCluster(
 
 /** The usual error advises sharing the store, which does not help a reader of its files. */
 function stillRunning(error: DirectoryLockedError): DirectoryLockedError {
-  const remedy = 'stop the node, or all programs that have the store open, or take a backup with "kvraft backup"';
+  const remedy = 'stop the node, or all programs that have the store open, or take a backup with "kvraft backup FILE"';
   const message = `the data directory ${error.directory} is in use by process ${error.pid}; ${remedy}`;
   return Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
 }
