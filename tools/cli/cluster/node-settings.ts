@@ -8,6 +8,8 @@ import { readJsonFile, type RawConfig } from "../../../server/config/sources.js"
 
 /** These follow the flags and the members, so the command replaces them. */
 const PLANNED = ["myid", "nodes", "join", "engine", "httpPort", "etcdPort"];
+/** The values that the command itself gives to paths, in a plain cluster or in a shard group. */
+const OWN_PATHS: Readonly<Record<string, readonly unknown[]>> = { dataDir: ["."], secretFile: ["secret", "../secret"] };
 /** The command itself and cluster.json depend on these, so a node cannot have values of its own. */
 const FIXED = ["dataDir", "clusterId", "secret", "secretFile", "tls"];
 
@@ -15,16 +17,14 @@ const FIXED = ["dataDir", "clusterId", "secret", "secretFile", "tls"];
 export function keptSettingsIn(file: string): RawConfig {
   if (!existsSync(file)) return {};
   const settings = readJsonFile(file, "configuration file", "");
-  return Object.fromEntries(Object.entries(settings).filter(([name]) => !PLANNED.includes(name)));
+  const isOwn = (name: string): boolean => PLANNED.includes(name) || OWN_PATHS[name]?.includes(settings[name]) === true;
+  return Object.fromEntries(Object.entries(settings).filter(([name]) => !isOwn(name)));
 }
 
-/**
- * `wanted` has the settings that the command would write. The error shows no value, which may be a secret.
- * @throws ConfigError if the file sets one that the command depends on in another way.
- */
-export function checkFixedSettings(file: string, wanted: RawConfig): void {
+/** @throws ConfigError if the file sets what the command must choose. It shows no value, which may be a secret. */
+export function checkFixedSettings(file: string): void {
   const kept = keptSettingsIn(file);
-  const name = FIXED.find((each) => each in kept && kept[each] !== wanted[each]);
+  const name = FIXED.find((each) => each in kept);
   if (name === undefined) return;
   const remedy = 'remove it from that file, or start each node yourself with "kvraft serve"';
   throw new ConfigError(name, `${file} has its own ${name}, which kvraft cluster must choose; ${remedy}`);

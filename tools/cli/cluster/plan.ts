@@ -104,7 +104,7 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
     if (plan.roster === null) {
       checkFit(found, { flags, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew: !isConfigured });
     }
-    for (const { id } of plan.nodes) checkFixedSettings(nodeFile(plan.directory, id), pathsOf(plan));
+    for (const { id } of plan.nodes) checkFixedSettings(nodeFile(plan.directory, id));
     wanted.push(plan);
   }
 
@@ -243,16 +243,12 @@ function writeJson(file: string, value: object): void {
   retrying.renameSync(`${file}.new`, file);
 }
 
-/** Returns the paths in a node's configuration file, which are relative to that file. */
-function pathsOf({ group }: Plan): { dataDir: string; secretFile: string } {
-  return { dataDir: ".", secretFile: group === undefined ? SECRET_FILE : `../${SECRET_FILE}` };
-}
-
 /** Writes the configuration files of a cluster's nodes and clients. Settings that were added to a node's file stay. */
 export function writePlan(plan: Plan): void {
   const { group, directory, roster, engine, logLevel } = plan;
   const all = addressesOf(plan);
-  const { dataDir, secretFile } = pathsOf(plan);
+  // Paths in a configuration file are relative to that file.
+  const secretFile = group === undefined ? SECRET_FILE : `../${SECRET_FILE}`;
   // Once the members have changed, a node that loses its data must wait to be replaced, and not found a cluster with
   // the present members. A sole member has no cluster to wait for.
   const mustJoin = roster !== null && all.length > 1;
@@ -261,7 +257,7 @@ export function writePlan(plan: Plan): void {
     // While a member is being replaced, the roster may have another address for its id than the one at which it runs.
     const nodes = all.map((node) => (node.id === id ? { id, host, port } : node));
     const file = nodeFile(directory, id);
-    const defaults = { myid: id, nodes, dataDir, secretFile, closeTimeout: CLOSE_TIMEOUT_MS };
+    const defaults = { myid: id, nodes, dataDir: ".", secretFile, closeTimeout: CLOSE_TIMEOUT_MS };
     writeJson(file, {
       ...defaults,
       ...keptSettingsIn(file),
