@@ -20,7 +20,7 @@ import { withNodes } from "../harness/sim/node-story.js";
 
 const TIMEOUT = "etcdserver: request timed out";
 const READ = { key: "app/k", serializable: true };
-const counter = { apply: () => 1, query: () => 1, snapshot: () => [], restore: () => {} };
+const makeCounter = () => ({ apply: () => 1, query: () => 1, snapshot: () => [], restore: () => {} });
 
 /** Starts three nodes with the user "web". While `stale` has a node's id, that node cannot confirm its users. */
 async function scene(cluster: NodeCluster) {
@@ -34,7 +34,7 @@ async function scene(cluster: NodeCluster) {
     };
     return cluster.start(id, {
       ...socketlessEtcd((services) => ports.set(id, services)),
-      stateMachines: { counter },
+      stateMachines: { counter: makeCounter() },
       groupSettings: { counter: { isOpen: true } },
       watch: (group) => (group === "users" ? { storage: (s) => s, state: (s) => s, engine } : undefined),
     });
