@@ -11,8 +11,7 @@ data:
   KVRAFT_NODES: 0=kvraft-0.kvraft:7001,1=kvraft-1.kvraft:7001,2=kvraft-2.kvraft:7001
   # Set this to "true" once the cluster runs, so that new pods wait to be added.
   KVRAFT_JOIN: "false"
-  # A pod whose volume is damaged or lost gets a fresh copy from the others. This also keeps a majority of empty pods from
-  # beginning a new cluster while the pod with the data is down.
+  # A pod whose volume is damaged or lost gets a fresh copy from the others.
   KVRAFT_REPLACE_LOST_DATA: "true"
 ---
 # The headless Service gives each pod its name.

@@ -11,9 +11,12 @@ export class Suspension {
   /** Why the replica is suspended, or null if it is not. */
   cause: Error | null = null;
   readonly #logOf: () => ReplicatedLog;
+  readonly #whyNotBegun: () => string | undefined;
 
-  constructor(logOf: () => ReplicatedLog) {
+  /** `whyNotBegun` returns what the cluster waits for before it can begin, if anything. Clients are told that too. */
+  constructor(logOf: () => ReplicatedLog, whyNotBegun: () => string | undefined) {
     this.#logOf = logOf;
+    this.#whyNotBegun = whyNotBegun;
   }
 
   set(cause: Error | null): void {
@@ -23,21 +26,27 @@ export class Suspension {
 
   /** Wraps the engine's service. The other replicas take a refusal for a lost message. */
   forEngine(service: Service): Service {
-    return this.#refusing(service, ({ message }) => {
-      throw new KvraftError("NOT_ADMITTED", message);
+    const reason = (): string | undefined => this.cause?.message;
+    return refusing(service, reason, (why) => {
+      throw new KvraftError("NOT_ADMITTED", why);
     });
   }
 
   /** Wraps the clients' service. They try the other nodes, and name the cause if they time out. */
   forClients(service: Service): Service {
-    return this.#refusing(service, ({ message }): Reply => [Status.notLeader, this.#logOf().id, null, message]);
+    const reason = (): string | undefined => this.cause?.message ?? this.#whyNotBegun();
+    return refusing(service, reason, (why): Reply => [Status.notLeader, this.#logOf().id, null, why]);
   }
+}
 
-  #refusing(service: Service, refuse: (cause: Error) => unknown): Service {
-    const handlers = Array.from(service.handlers, ([method, handler]) => [
-      method,
-      (args: unknown, caller?: Caller) => (this.cause === null ? handler(args, caller) : refuse(this.cause)),
-    ]);
-    return makeService(service.name, Object.fromEntries(handlers));
-  }
+/** Returns a service that calls `refuse` instead of its handlers while there is a `reason`. */
+function refusing(service: Service, reason: () => string | undefined, refuse: (why: string) => unknown): Service {
+  const handlers = Array.from(service.handlers, ([method, handler]) => [
+    method,
+    (args: unknown, caller?: Caller) => {
+      const why = reason();
+      return why === undefined ? handler(args, caller) : refuse(why);
+    },
+  ]);
+  return makeService(service.name, Object.fromEntries(handlers));
 }

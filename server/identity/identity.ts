@@ -55,6 +55,8 @@ export class Identity {
   readonly isPersistent: boolean;
   /** Called after node.json has changed. */
   onChange: () => void = () => {};
+  /** @internal The founders whose answer this empty node needs before a cluster can begin; see seek-admission.ts. */
+  awaitedFounders: readonly number[] = [];
 
   readonly #disk: Disk;
   readonly #config: ResolvedNode;
@@ -490,10 +492,7 @@ export class Identity {
       const known = peers[id];
       if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
 
-      // Nodes that were all new when they met may begin a cluster without the absent ones (seek-admission.ts). A node
-      // without persistence is new at every start.
-      const isThisNodeNew = !takesPart(this.#state) || !this.isPersistent;
-      const met: KnownPeer = { incarnation, metFresh: isThisNodeNew };
+      const met: KnownPeer = { incarnation, metFresh: !takesPart(this.#state) };
       await this.#update({ ...this.#content, peers: { ...peers, [id]: met } });
       return met;
     });

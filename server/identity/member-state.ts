@@ -21,7 +21,7 @@ type Phase =
    * The node has lost its data, like a `rejoining` one, but it may be a founder. So it has a second way back: the other
    * founders may accept its new incarnation without a change of members.
    */
-  | { readonly name: "replacing"; readonly wasRefused: boolean }
+  | { readonly name: "replacing" }
   /** The peer `by` has refused this node: it knows another incarnation (`data-lost`), or no such id (`outsider`). */
   | { readonly name: "data-lost" | "outsider"; readonly by: number }
   /** The node was added in generation `addedAt`, and is `catching-up` until it has its role in every group. */
@@ -98,7 +98,7 @@ function firstPhase(stored: StoredState, { join, replaceLostData, isSoleFounder 
   const mustBeAdded = joinedAt !== undefined || isSoleFounder || (blank && join);
   if (mustBeAdded) return { name: replaceLostData ? "rejoining" : "waiting" };
 
-  if (replaceLostData) return { name: "replacing", wasRefused: witness !== undefined };
+  if (replaceLostData) return { name: "replacing" };
   if (witness === undefined) return { name: "founding" };
   return { name: outsider ? "outsider" : "data-lost", by: witness };
 }
@@ -188,15 +188,6 @@ export function needsListing(state: MemberState): boolean {
 /** Whether a change of members may add the node. */
 export function mayBeAdded({ name }: MemberState): boolean {
   return name === "waiting" || name === "replacing" || name === "rejoining";
-}
-
-/**
- * Whether a peer has refused this data directory. Such a node does not count towards the majority with which new nodes
- * begin a cluster.
- */
-export function wasRefused(state: MemberState): boolean {
-  if (state.name === "replacing") return state.wasRefused;
-  return state.name === "data-lost" || state.name === "outsider";
 }
 
 /** Whether the node has promised not to begin `group` with the founders. */

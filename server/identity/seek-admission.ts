@@ -6,6 +6,7 @@ import type { Clock } from "../../runtime/index.js";
 import { DiskFullError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { MeetReply } from "../protocol/admin.js";
+import { describeFounding, FOUNDING_ADVICE } from "../protocol/founding.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { DataLostError, displace } from "./admission.js";
 import type { Identity } from "./identity.js";
@@ -24,8 +25,6 @@ export interface AdmissionPeer {
   readonly id: number;
   /** Sends `Meet`. With `replace`, the peer overwrites the incarnation that it has recorded for this node. */
   readonly meet: (replace: boolean) => Promise<Meeting | null>;
-  /** Whether there is a connection to the peer, which proves that it is running. */
-  readonly isConnected: () => boolean;
 }
 
 /** The peers to meet in one round of admission. */
@@ -60,8 +59,6 @@ export const LACKS_MAJORITY =
 const RETRY_INTERVAL_MS = 100;
 /** How often a node that waits to be added asks its peers. */
 const WAITING_INTERVAL_MS = 250;
-/** A peer counts as absent if it has no connection after this long, which covers several attempts to connect. */
-const ABSENT_MS = 1000;
 
 /**
  * Returns `tryPersist`, through which admission and joining write node.json, so that a full disk only delays them.
@@ -93,12 +90,12 @@ export function diskFullGuard({
  * incarnation. Each peer persists the incarnation before it replies. If any peer knows another one, the node is
  * refused, also after a restart. Otherwise it is admitted in two cases:
  *
- * - All peers have replied. This is a node that starts for the first time.
- * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other
- *   peers are absent. This is a new cluster, some of whose nodes may never have started.
+ * - All peers have replied. A majority is not enough to begin a cluster, because two empty nodes cannot tell whether
+ *   the silent third has the data of an existing one.
+ * - The cluster has begun with this very directory: the node forms a majority with admitted peers that met it before
+ *   their own admission. So a founder that fails just after the beginning does not hold up the others.
  *
- * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node
- * is admitted or the signal is aborted.
+ * Resolves when the node is admitted or the signal is aborted.
  * @throws DataLostError
  */
 export async function seekAdmission(options: AdmissionOptions): Promise<void> {
@@ -110,13 +107,13 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
   const wantsReplacement = state.name === "replacing";
   const tryPersist = diskFullGuard(options);
   const catchUpTargets = new Map<string, CatchUpTarget>();
-  const absentFrom = clock.now() + ABSENT_MS;
   const logged = new Set<string>();
   const defaultRound: Round = { peers: options.peers, instanceId: null };
   while (!signal.aborted) {
     const round = options.nextRound === undefined ? defaultRound : await options.nextRound();
     if (signal.aborted || takesPart(identity.state)) return;
     if (round === null) {
+      identity.awaitedFounders = [];
       await clock.sleep(WAITING_INTERVAL_MS);
       continue;
     }
@@ -134,27 +131,33 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     if (signal.aborted) return;
 
     // Record the peers' incarnations, and count the replies.
-    let answered = 0;
-    let absent = 0;
-    // The number of peers that were fresh (not admitted yet) when they met this node, and have not been refused.
-    let fresh = 0;
+    const silent: number[] = [];
+    // The number of peers that have begun the cluster with this node's present directory.
+    let cofounders = 0;
     // The id of a peer that knows another incarnation of this node.
     let witness: number | null = null;
-    for (const [i, { id, isConnected }] of peers.entries()) {
+    let answered = 0;
+    for (const [i, { id }] of peers.entries()) {
       const reply = replies[i] ?? null;
-      if (reply === null && !isConnected() && clock.now() >= absentFrom) absent++;
-      if (reply === null) continue;
+      if (reply === null) {
+        silent.push(id);
+        continue;
+      }
       const isRecorded = await tryPersist(() => record(identity, id, reply));
       if (!isRecorded) continue;
 
       answered++;
       if (reply.known.incarnation !== identity.incarnation) {
         witness = id;
-      } else if (reply.known.metFresh && !reply.isRefused) {
-        fresh++;
+      } else if (reply.known.metFresh && reply.isAdmitted === true) {
+        cofounders++;
       }
     }
     if (signal.aborted) return;
+
+    // If an admitted peer has answered, the cluster exists, and this node only waits for its own admission.
+    const mayBeNewCluster = witness === null && !replies.some((reply) => reply?.isAdmitted === true);
+    identity.awaitedFounders = mayBeNewCluster ? silent : [];
 
     // Refuse this node if it has lost data, and was not told to replace them.
     if (witness !== null && !wantsReplacement) {
@@ -164,15 +167,15 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     }
 
     // Admit this node in the two cases above. A node that replaces lost data needs replies from all peers.
-    const isNewCluster = !wantsReplacement && members.isMajority(1 + fresh) && answered + absent === peers.length;
-    const isConfirmed = witness === null && (answered === peers.length || isNewCluster);
+    const hasBegunWithThisNode = !wantsReplacement && members.isMajority(1 + cofounders);
+    const isConfirmed = witness === null && (answered === peers.length || hasBegunWithThisNode);
     if (isConfirmed) {
       // A new node.json has the newest cluster version that this node supports. But an incarnation is overwritten only
       // at version 1, so in that case the node corrects its record.
       const learned = asksToOverwrite ? { instanceId, clusterVersion: 1 } : { instanceId };
       const isAdmitted = await tryPersist(() => identity.advance({ type: "confirmed" }, learned));
       if (isAdmitted) {
-        logger.info({ answered, fresh }, "this node may vote");
+        logger.info({ answered }, "this node may vote");
         return;
       }
     }
@@ -182,8 +185,12 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     const what = witness === null ? "confirm that this node is new" : "accept that this node replaces its lost data";
     const lacksMajority =
       witness !== null && answered === peers.length && !statuses.includes(null) && !hasIntactMajority;
-    const text = lacksMajority ? LACKS_MAJORITY : `waiting for other nodes to ${what}`;
-    if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length }, text);
+    const waiting =
+      identity.awaitedFounders.length > 0
+        ? `${describeFounding(silent)}; ${FOUNDING_ADVICE}`
+        : `waiting for other nodes to ${what}`;
+    const text = lacksMajority ? LACKS_MAJORITY : waiting;
+    if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length, silent }, text);
     logged.add(text);
     await clock.sleep(RETRY_INTERVAL_MS);
   }

@@ -26,7 +26,7 @@ import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.j
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
-import { addedAt, mayBeAdded, needsListing, takesPart, wasRefused } from "../identity/member-state.js";
+import { addedAt, mayBeAdded, needsListing, takesPart } from "../identity/member-state.js";
 import { askContacts, reportsOfIntended, type Report } from "../peers/reports.js";
 import { Staying } from "./staying.js";
 
@@ -106,7 +106,11 @@ export class Joining {
 
     const { state: stateAtStart } = identity;
     if (stateAtStart.name === "outsider") throw new NotAMemberError(config.address, stateAtStart.by);
-    if (!takesPart(stateAtStart)) await seekAdmission(admission);
+    try {
+      if (!takesPart(stateAtStart)) await seekAdmission(admission);
+    } finally {
+      identity.awaitedFounders = [];
+    }
     // If the node is still not admitted, the signal was aborted.
     if (!takesPart(identity.state)) return;
 
@@ -153,7 +157,6 @@ export class Joining {
         const isInDoubt = await this.#mayMeanAnotherNode(node);
         return isInDoubt ? null : reply;
       },
-      isConnected: () => peers.isConnected(member.id),
     };
   }
 
@@ -452,8 +455,7 @@ export class Joining {
    * the caller also sends `expected`: the incarnation that it has recorded for this node, if any.
    *
    * The reply has this node's incarnation, and in `known` its record of the caller. A caller that finds another
-   * incarnation there has lost its data. `known.metFresh` says that this node was new itself when it made the record,
-   * which lets the caller count it towards the majority that begins a new cluster.
+   * incarnation there has lost its data.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
   async meet(id: number, incarnation: string, replace: boolean, expected?: string): Promise<Meeting> {
@@ -472,10 +474,10 @@ export class Joining {
 
     const aboutThisNode = {
       incarnation: identity.incarnation,
-      isRefused: wasRefused(state),
+      isAdmitted: takesPart(state),
       ...(needsListing(state) && { isJoining: true }),
     };
-    // A node that waits to be added knows nothing, and must not help to begin a cluster.
+    // A node that waits to be added knows nothing, and records nothing.
     if (state.name === "waiting" || state.name === "rejoining") {
       return { ...aboutThisNode, known: { incarnation, metFresh: false } };
     }

@@ -15,6 +15,7 @@ import { overviewOf } from "./member-overview.js";
 import { describeMove, movesOf, type Move } from "./moved-nodes.js";
 import { describeSplit, SPLIT_ADVICE } from "../protocol/split.js";
 import { DIFFERS_AGAIN } from "../protocol/comparison.js";
+import { describeFounding, FOUNDING_ADVICE } from "../protocol/founding.js";
 import { allGroups, DISK_IS_FULL, LAST_COPY, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { MOVE_COPIES } from "../space/shared-blocks.js";
@@ -41,6 +42,14 @@ export function findingsOf(health: Health): Finding[] {
   const { samples } = health;
   const split = splitFindings(samples);
   if (isMemoryLastCopy(health)) return [...rescueFindings(health), ...split];
+
+  // All other problems follow from this one, and their remedies are for a cluster that exists.
+  const { awaitedFounders } = overviewOf(health);
+  if (awaitedFounders !== undefined) {
+    const silent = nodeErrors(health, true, []).filter(({ node }) => awaitedFounders.includes(node as number));
+    const text = describeFounding(awaitedFounders);
+    return [{ severity: "error", text, advice: FOUNDING_ADVICE }, ...dnsWarnings(samples), ...silent];
+  }
 
   // During a split, the usual remedies would bring back more old nodes, or replace the only copy of some writes.
   const unlessSplit = (findings: Finding[]): Finding[] => (split.length > 0 ? findings.map(withoutAdvice) : findings);

@@ -47,6 +47,8 @@ export interface MemberOverview {
   readonly stoppedGroups?: readonly string[];
   /** @internal Present while the cluster is split by a restore. The other fields then describe only one side. */
   readonly isSplit?: true;
+  /** Present while the cluster cannot begin, because the nodes with these ids have not answered the others. */
+  readonly awaitedFounders?: readonly number[];
   /** Whether every group has a leader. */
   readonly hasLeader?: boolean;
   /**
@@ -110,6 +112,8 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
   const withoutMajority = views.filter((view) => !hasMajority(view, nodesStoppedIn(view.name, samples)));
   const isDueToStateMachines = withoutMajority.length > 0 && withoutMajority.every((view) => hasMajority(view));
 
+  const awaitedFounders = awaitedFoundersOf(samples);
+
   return {
     generation: desired?.generation ?? Math.max(0, ...views.map(({ generation }) => generation)),
     members,
@@ -117,10 +121,17 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
     hasMajority: views.length > 0 && withoutMajority.length === 0,
     ...(isDueToStateMachines && { stoppedGroups: withoutMajority.map(({ name }) => name) }),
     ...(samples.some(({ status }) => status?.split !== undefined) && { isSplit: true }),
+    ...(awaitedFounders.length > 0 && { awaitedFounders }),
     hasLeader: views.length > 0 && leaderless.length === 0,
     failuresTolerated,
     warnings: loneFounderWarnings(samples),
   };
+}
+
+/** Returns the founders that some empty node waits for. It is empty if any node shows that the cluster has begun. */
+function awaitedFoundersOf(samples: readonly Sample[]): number[] {
+  if (samples.some(({ status }) => status?.isAdmitted)) return [];
+  return [...new Set(samples.flatMap(({ status }) => status?.awaitedFounders ?? []))].sort((a, b) => a - b);
 }
 
 /** Returns the groups that a node leads, without the system group, whose name is `USERS_GROUP`. */

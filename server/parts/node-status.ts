@@ -85,6 +85,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const loopback = loopbackWarning(parts);
   const expiryWarnings = parts.credentials.expiryWarnings();
   const { split } = parts.peers;
+  const { awaitedFounders } = parts.identity;
   const previousSecret = parts.rotation.status();
   return {
     id: parts.id,
@@ -130,6 +131,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     // An operator who has replaced a disk waits for this field before stopping the next node. So it stays false until
     // the node has been promoted.
     isAdmitted: takesPart(state) && state.name !== "catching-up",
+    ...(awaitedFounders.length > 0 && { awaitedFounders }),
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
     ...(reportsSystem && { system: statusOf(hiddenSystem) }),

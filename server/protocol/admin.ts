@@ -112,8 +112,8 @@ export interface MeetReply {
   readonly incarnation: string;
   /** The replying node's record of the caller, after this call. */
   readonly known: KnownPeer;
-  /** Whether the replying node has itself been refused because it lost its data. */
-  readonly isRefused: boolean;
+  /** Whether the replying node may vote. Releases before 0.14.0 omit it. */
+  readonly isAdmitted?: boolean;
 }
 
 /** A node's persistent record of one peer. */
@@ -122,7 +122,7 @@ export interface KnownPeer {
   readonly incarnation: string;
   /**
    * Whether the node that keeps this record was fresh when it met the peer: it had a new data directory, and was not
-   * allowed to vote yet. A majority of fresh nodes may begin a cluster without the others; see identity/admission.ts.
+   * allowed to vote yet. If it has been admitted since, the peer is a founder; see identity/seek-admission.ts.
    */
   readonly metFresh: boolean;
 }

@@ -9,6 +9,7 @@ import type { StorageStats } from "../../storage/index.js";
 import type { EndState } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { ComparisonStatus } from "./comparison.js";
+import { describeFounding } from "./founding.js";
 import type { Sighting } from "./split.js";
 import type { StoreStatus } from "./store-status.js";
 
@@ -249,6 +250,8 @@ export interface NodeStatus {
    * wiped.
    */
   readonly isAdmitted: boolean;
+  /** Present while this empty node cannot begin a cluster, because the nodes with these ids have not answered. */
+  readonly awaitedFounders?: readonly number[];
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
   /**
@@ -392,6 +395,8 @@ export function notReady(status: NodeStatus): string[] {
   if (status.isClosing) reasons.push("the node is closing");
   if (status.isDamaged) {
     reasons.push("the node has damaged files, and waits for a majority to replace it");
+  } else if (status.awaitedFounders !== undefined) {
+    reasons.push(describeFounding(status.awaitedFounders));
   } else if (!status.isAdmitted) {
     reasons.push("the node is waiting for its peers to admit it");
   }

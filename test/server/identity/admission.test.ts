@@ -11,7 +11,7 @@ import { AdmissionFilter } from "../../../server/identity/admission.js";
 import { seekAdmission, type AdmissionOptions, type AdmissionPeer } from "../../../server/identity/seek-admission.js";
 import { Identity } from "../../../server/identity/identity.js";
 import { startNode } from "../../../server/index.js";
-import { wasRefused } from "../../../server/identity/member-state.js";
+import { takesPart } from "../../../server/identity/member-state.js";
 import { provesRemoval, type Standing } from "../../../server/protocol/standing.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { nodeDisk } from "../../../storage/index.js";
@@ -171,12 +171,11 @@ async function seek(
   await simulate({ seed: SEED, limitMs: 60_000 }, async ({ clock }) => {
     const other = (it: Neighbour, id: number): AdmissionPeer => ({
       id,
-      isConnected: () => it.state !== "away",
       meet: async () => {
         if (it.state === "silent") await clock.sleep(ASK_MS);
         if (it.state !== "answers") return null;
         const known = await it.identity.meet(1, identity.incarnation, false);
-        return { incarnation: it.identity.incarnation, known, isRefused: wasRefused(it.identity.state) };
+        return { incarnation: it.identity.incarnation, known, isAdmitted: takesPart(it.identity.state) };
       },
     });
     const options: AdmissionOptions = {
@@ -197,18 +196,14 @@ async function seek(
   return result!;
 }
 
-test("a new node waits a second before it counts the third node as absent, and not at all if every peer replies", async () => {
-  const { error, ms } = await seek(await identityOf(1), [await neighbour(2, "answers"), await neighbour(3, "away")]);
-  expect(error).toBeNull();
-  expect(ms).toBeGreaterThanOrEqual(1000);
-  expect(ms).toBeLessThan(1200);
+test("a new node is admitted at once if every peer replies", async () => {
   const both = [await neighbour(2, "answers"), await neighbour(3, "answers")] as const;
   expect(await seek(await identityOf(1), both)).toEqual({ error: null, ms: 0 });
 });
 
 test.each([
-  ["is not connected yet", "away", 900],
-  ["is connected and does not answer, however long", "silent", 20_000],
+  ["is away", "away", 20_000],
+  ["is connected and does not answer", "silent", 20_000],
 ] as const)("two empty nodes are not admitted by each other while the third %s", async (_, state, ms) => {
   const identity = await identityOf(1);
   const third = await survivor(state);
@@ -220,7 +215,27 @@ test.each([
   expect(error).toMatchObject({ code: "DATA_LOST" });
 });
 
-test("a refusal survives a restart while the witness is down, and the refused node helps admit no other", async () => {
+test("a founder that the cluster has begun with does not wait for one that has failed since", async () => {
+  const identity = await identityOf(1);
+  const second = await neighbour(2, "answers");
+  await second.identity.meet(1, identity.incarnation, false);
+  await second.identity.advance(CONFIRMED);
+  expect(await seek(identity, [second, await neighbour(3, "away")])).toEqual({ error: null, ms: 0 });
+});
+
+test("an admitted peer that first meets a node after its own admission cannot vouch for it", async () => {
+  const identity = await identityOf(1);
+  const second = await neighbour(2, "answers");
+  await second.identity.advance(CONFIRMED);
+  const third = await survivor("away");
+  const { error } = await seek(identity, [second, third], async (pass) => {
+    await pass(20_000);
+    third.state = "answers";
+  });
+  expect(error).toMatchObject({ code: "DATA_LOST" });
+});
+
+test("a refusal survives a restart while the witness is down", async () => {
   const identity = await identityOf(1);
   const witness = await survivor("answers");
   const second = await neighbour(2, "answers");
@@ -230,16 +245,6 @@ test("a refusal survives a restart while the witness is down, and the refused no
     code: "DATA_LOST",
     message: expect.stringMatching(/^node 3 knows/) as string,
   });
-  // A third node, also new, can reach only the node that was refused.
-  const refused: Neighbour = { identity, state: "answers" };
-  const other = await identityOf(1);
-  const fresh = await identityOf(2);
-  const { error } = await seek(other, [refused, await neighbour(3, "away")], async (pass) => {
-    await pass(5000);
-    expect(other.state.name).toBe("founding");
-    refused.identity = fresh;
-  });
-  expect(error).toBeNull();
 });
 
 test("the admission filter passes only messages between nodes that know each other's incarnation", async () => {

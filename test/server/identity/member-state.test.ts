@@ -23,7 +23,7 @@ const firstGroups = null;
 const STATES: { [N in MemberStateName]: MemberState & { name: N } } = {
   founding: { name: "founding", firstGroups },
   waiting: { name: "waiting", firstGroups },
-  replacing: { name: "replacing", wasRefused: false, firstGroups },
+  replacing: { name: "replacing", firstGroups },
   rejoining: { name: "rejoining", firstGroups },
   "data-lost": { name: "data-lost", by: 2, firstGroups },
   outsider: { name: "outsider", by: 2, firstGroups },

@@ -2,6 +2,8 @@
 
 import { expect, test } from "vitest";
 
+import { findingsOf } from "../../../../server/monitoring/findings.js";
+import { healthOf } from "../../../../server/monitoring/health.js";
 import { kvOf, nodeStory, withNodes } from "../../../harness/sim/node-story.js";
 
 const FAILURES = ["kv", "users"].map((group) => ({ id: 2, group, error: { code: "DATA_LOST" } }));
@@ -53,20 +55,46 @@ test("at cluster version 1, replaceLostData gives such a node a full copy while 
     { settings: { maxClusterVersion: 1 } },
   ));
 
-test("a new cluster starts with two nodes once the third counts as absent, and the third joins later", () =>
+test.for([false, true])("a new cluster begins once all founders answer (replaceLostData: %s)", (replaceLostData) =>
   withNodes(async (cluster) => {
-    const { clock } = cluster.runtime;
-    const first = await cluster.start(1);
+    const lines: string[] = [];
+    const keep = (_: object, text: string) => void lines.push(text);
+    const logger = { debug: keep, info: keep, warn: keep, error: keep };
+    const first = await cluster.start(1, { replaceLostData, logger });
+    const client = cluster.connect();
+    await expect(client.clerk.get("k", { timeoutMs: 5000 })).rejects.toThrow("no answer from node 2, 3");
+    await cluster.start(2, { replaceLostData });
+    await cluster.runtime.clock.sleep(60_000);
+
+    const missing = /a new cluster begins only once all its nodes have answered, and there is no answer from node 3/;
+    expect(first.status()).toMatchObject({ isAdmitted: false, awaitedFounders: [3], groups: { kv: { term: 0 } } });
+    expect(lines.filter((line) => missing.test(line))).toHaveLength(1);
+    for (const { clerk } of [client, first]) {
+      await expect(clerk.get("k", { timeoutMs: 5000 })).rejects.toThrow(missing);
+    }
+    expect(findingsOf(healthOf(await client.status()))).toMatchObject([
+      { text: expect.stringMatching(missing), advice: expect.stringMatching(/^start every node/) },
+      { node: 3 },
+    ]);
+
+    await cluster.start(3, { replaceLostData });
+    await client.clerk.put("k", "v");
+    await cluster.until(() => cluster.running.every((node) => node.status().isAdmitted));
+    expect(first.status().awaitedFounders).toBeUndefined();
+  }),
+);
+
+test(
+  "two nodes on empty disks serve nothing while the third is down, and all data return with their disks",
+  nodeStory(async (cluster) => {
+    for (const id of cluster.ids) cluster.crash(id);
+    for (const id of [2, 3]) await cluster.start(id, { dataDir: "/unmounted" });
     const { clerk } = cluster.connect();
-    const write = clerk.put("k", "v");
-    await clock.sleep(60_000);
-    expect(first.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0 } } });
-    const second = await cluster.start(2);
-    const begun = clock.now();
-    await write;
-    expect(clock.now() - begun).toBeGreaterThan(1000);
-    expect(clock.now() - begun).toBeLessThan(4000);
-    const third = await cluster.start(3);
-    await cluster.until(() => kvOf(cluster, 3).store!.revision === 1);
-    expect([first, second, third].map((node) => node.status().isAdmitted)).toEqual([true, true, true]);
-  }));
+    await expect(clerk.get("k", { timeoutMs: 60_000 })).rejects.toThrow("no answer from node 1");
+    await expect(clerk.put("other", "b", { timeoutMs: 5000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+
+    for (const id of [2, 3]) cluster.crash(id);
+    for (const id of [2, 3]) await cluster.start(id);
+    expect(await clerk.get("k")).toBe("a");
+  }),
+);
