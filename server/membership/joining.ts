@@ -126,7 +126,8 @@ export class Joining {
   #warnOfOtherNodes(): void {
     const { identity, config, logger } = this.#options;
     const ids = config.nodes.map(({ id }) => id);
-    if (newestOf(this.#lists).generation > 0 || String(ids) === String(identity.founders)) return;
+    // With `join`, the setting may name nodes that are about to be added.
+    if (config.join || newestOf(this.#lists).generation > 0 || String(ids) === String(identity.founders)) return;
     const what =
       'nodes differs from the members that this node knows, and does not change them; see "kvraft member --help"';
     logger.warn({ nodes: ids, members: identity.founders }, what);

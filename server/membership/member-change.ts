@@ -8,6 +8,7 @@ import { calledIdentityIn, quote } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
 import { memberOf } from "../monitoring/group-views.js";
+import { loneFounderCure, loneFounderRisk } from "../monitoring/lone-founders.js";
 import type { Target } from "../protocol/admin.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
@@ -106,6 +107,7 @@ export async function planChange(request: MemberRequest, survey: Survey): Promis
   // `membersAfter` returns the same object for a member that stays as it is, so comparing by identity finds any change.
   if (members.length === target.members.length && members.every((each) => target.members.includes(each))) return target;
 
+  checkFirstGrowth(members, survey);
   await checkMajority(members, survey);
   const everMembers = [...target.removed, ...target.members.map(({ id }) => id)];
   const removed = everMembers.filter((id) => memberOf({ members }, id) === undefined);
@@ -285,6 +287,18 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
 function describeGroups({ groups }: NodeStatus): string {
   const names = Object.entries(groups).map(([name, { kind }]) => (kind === "kv" ? name : `${name} (state machine)`));
   return names.sort().join(", ");
+}
+
+/**
+ * Refuses to grow a cluster of one node while that node is a lone founder (../monitoring/lone-founders.ts). A cluster
+ * that has grown already is only warned, because the restart could cost it its majority. So is a node without
+ * persistence, which a restart would empty.
+ */
+function checkFirstGrowth(members: readonly DesiredMember[], { target, own }: Survey): void {
+  const isGrowing = target.members.length === 1 && members.length > 1;
+  if (!isGrowing || own.foundsAlone !== true || !own.persistent) return;
+  const advice = `keep its data directory, ${loneFounderCure(members)}, and repeat this change`;
+  throw new MemberChangeError("NODE_MISMATCH", `${loneFounderRisk(own.id)}; ${advice}`);
 }
 
 /**

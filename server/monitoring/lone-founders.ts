@@ -1,9 +1,9 @@
-// Warns of lone founders: nodes that began a cluster alone, and whose settings still name no other node.
+// Describes lone founders: nodes that began a cluster alone, and whose settings still name no other node.
 //
 // A node whose `nodes` lists only itself begins a cluster whenever its disk is empty, because it has no peer to ask.
 // Once its cluster has grown, a lost disk would thus give new clients a second, empty cluster. The node cannot detect
-// that in time, so the operator is warned beforehand. The dashboard shares this module, so it must not use Node.js
-// APIs.
+// that in time, so a cluster does not grow around such a node (../membership/member-change.ts). If its settings are
+// cut back later, the operator is warned. The dashboard shares this module, so it must not use Node.js APIs.
 
 import type { Member } from "../../consensus/index.js";
 import { shell } from "../../runtime/index.js";
@@ -27,8 +27,15 @@ export function loneFounderWarnings(samples: readonly Sample[], members?: readon
     if (status?.foundsAlone !== true) return [];
     const all = members ?? [{ id, address: status.advertised }, ...status.peers];
     if (all.length < 2 || !all.some((member) => member.id === id)) return [];
-    const nodes = all.map((member) => `${member.id}=${member.address}`).join(",");
-    const what = `node ${id} would begin a new cluster if it lost its disk, because its nodes setting lists no other node`;
-    return `${what}; ${all.length === 2 ? IF_TWO : ""}restart it with ${shell`--join --nodes ${nodes}`}`;
+    return `${loneFounderRisk(id)}; ${all.length === 2 ? IF_TWO : ""}${loneFounderCure(all)}`;
   });
+}
+
+export function loneFounderRisk(id: number): string {
+  return `node ${id} would begin a new cluster if it lost its disk, because its nodes setting lists no other node`;
+}
+
+export function loneFounderCure(members: readonly Addressed[]): string {
+  const nodes = members.map(({ id, address }) => `${id}=${address}`).join(",");
+  return `restart it with ${shell`--join --nodes ${nodes}`}`;
 }

@@ -18,6 +18,7 @@ export type StatusParts = Pick<
   NodeParts,
   | "id"
   | "config"
+  | "options"
   | "runtime"
   | "startedAt"
   | "files"
@@ -127,7 +128,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     engine: parts.config.engine,
     memberState: state.name,
     // Whether this node would found a new cluster by itself if its disk were empty.
-    foundsAlone: parts.config.nodes.length === 1,
+    foundsAlone: parts.config.nodes.length === 1 && parts.options.isManaged !== true,
     // An operator who has replaced a disk waits for this field before stopping the next node. So it stays false until
     // the node has been promoted.
     isAdmitted: takesPart(state) && state.name !== "catching-up",

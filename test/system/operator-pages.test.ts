@@ -18,7 +18,7 @@ const BACKUP = sectionsOf("backup.md");
 const ONE_NODE = START["One node"].configuration!;
 const THREE_NODES = START["From one node to three"].configuration!;
 const [createSecret, serveAlone, putAndGet] = START["One node"].steps;
-const [serveOthers, addOthers, serveAgain, listAndGet] = START["From one node to three"].steps;
+const [serveOthers, serveAgain, addOthers, listAndGet] = START["From one node to three"].steps;
 const [serveFourth, addFourth] = MEMBERS["Adding a node"].steps;
 
 const THREE = [1, 2, 3];
@@ -89,11 +89,14 @@ test("one node grows to three, which keep a key through restarts, the loss of an
     machines.configure(id, THREE_NODES);
   }
   await serve(machines, [2, 3]);
-  await machines.run(addOthers);
+  const refused = machines.type(1, addOthers.commands.split("\n")[0]);
+  expect(await refused.ended).toBe(Exit.refused);
+  expect(refused.stderr).toMatch(/node 1 would begin a new cluster .* --join --nodes 1=\S+,2=\S+, and repeat/);
 
   machines.configure(1, ONE_NODE.replace(NODES, NODES.exec(THREE_NODES)![0] + JOIN.exec(THREE_NODES)![0]));
   expect(await machines.stop(1)).toBe(Exit.ok);
   await serve(machines, [1]);
+  await machines.run(addOthers);
   await machines.untilWell(1);
   await machines.run(listAndGet);
 

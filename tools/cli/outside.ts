@@ -188,3 +188,5 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
  * The variable that tells a supervised node to hold writes until it is part of a sharded store. It is not a setting.
  */
 export const AWAITS_SHARDS = "_KVRAFT_AWAITS_SHARDS";
+/** The variable that tells a supervised node that its configuration file follows the members. It is not a setting. */
+export const MANAGED = "_KVRAFT_MANAGED";

@@ -42,6 +42,13 @@ export class Pool {
     return this.named(...ids);
   }
 
+  /** Restarts the only node of a cluster with the settings that let it add node `next`. */
+  async prepareGrowth(id: number, next: number, settings = {}): Promise<void> {
+    this.net.crash(id);
+    await this.net.start(id, { join: true, nodes: this.nodes(id, next), ...settings });
+    await this.net.leader("kv", [id]);
+  }
+
   /** Waits until these nodes have an identity, and resolves to that of the first. */
   async named(...ids: number[]): Promise<string> {
     await this.net.until(() => ids.every((id) => this.identityOf(id) !== null));

@@ -14,7 +14,7 @@ import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.j
 import { connect, type KvClient } from "../../../server/connect.js";
 import { isMemoryLastCopy } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
-import { AWAITS_SHARDS, Exit } from "../outside.js";
+import { AWAITS_SHARDS, Exit, MANAGED } from "../outside.js";
 import { resolveNode } from "../../../server/config/config.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { readConfigFile } from "../../../server/config/sources.js";
@@ -215,7 +215,7 @@ export class ClusterSupervisor {
     const serve = ["serve", ...(isSized ? [] : [`--max-memory-bytes=${this.#memoryBytes}`]), "--config", file];
     const supervisor = new Supervisor({
       command: [process.execPath, ...process.execArgv, script as string, ...serve],
-      variables: group === undefined ? {} : { [AWAITS_SHARDS]: "1" },
+      variables: { [MANAGED]: "1", ...(group !== undefined && { [AWAITS_SHARDS]: "1" }) },
       finalCodes: [Exit.usage, Exit.removed, Exit.heap],
       logFile: join(directory, `node-${id}.log`),
       onReady: ({ address, http, etcd }, pid) => {

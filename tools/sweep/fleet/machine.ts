@@ -127,6 +127,8 @@ export class FleetMachine extends Machine {
     return startNode({
       ...this.#context.settings,
       nodes: [address],
+      // The steps that empty a disk give the node the present members first.
+      isManaged: true,
       ...settings,
       myid: address.id,
       clusterId: site.clusterId,

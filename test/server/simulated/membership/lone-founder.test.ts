@@ -11,6 +11,7 @@ const story = (tell: (pool: Pool) => Promise<void>) => () =>
 /** Node 1 begins a cluster, to which nodes 2 and 3 are added. */
 async function grow(pool: Pool): Promise<string> {
   const identity = await pool.found(1);
+  await pool.prepareGrowth(1, 2);
   for (const id of [2, 3]) {
     await pool.join(id, 1);
     await pool.connect(1).members.add(pool.net.addressOf(id));
@@ -23,30 +24,53 @@ async function gaugeOf(pool: Pool, id: number): Promise<string | undefined> {
 }
 
 test(
-  "a change, the list and a metric name a lone founder, until it has the settings that they advise",
+  "a cluster of one node grows only after the restart that the refusal advises, and its wiped founder then waits",
   story(async (pool) => {
     await pool.found(1);
-    const { members } = pool.connect(1);
-    expect([(await members.list()).warnings, await gaugeOf(pool, 1)]).toEqual([[], "0"]);
+    const { members, clerk } = pool.connect(1);
+    await clerk.put("k", "v");
     await pool.join(2, 1);
-    const nodes = `1=${pool.at(1)},2=${pool.at(2)}`;
-    const advice = `add a third first, .* --join --nodes ${nodes}$`;
-    const warnings = [expect.stringMatching(`^node 1 would begin a new cluster .* ${advice}`)];
-    expect(await members.replace(1, pool.net.addressOf(2), { dryRun: true })).toMatchObject({ warnings: [] });
-    for (const dryRun of [true, false]) {
-      expect(await members.add(pool.net.addressOf(2), { dryRun })).toMatchObject({ warnings });
+    const second = pool.net.addressOf(2);
+    await members.replace(1, second, { dryRun: true });
+    for (const options of [{ dryRun: true }, { learner: true }]) {
+      await expect(members.add(second, options)).rejects.toMatchObject({ code: "NODE_MISMATCH" });
     }
-    expect(await members.list()).toMatchObject({ warnings });
-    expect([await gaugeOf(pool, 1), await gaugeOf(pool, 2)]).toEqual(["1", "0"]);
+    const { message } = await members.add(second).catch((error) => error);
+    const [, nodes] = /^node 1 would begin a new cluster .* --join --nodes (\S+), and repeat/.exec(message)!;
+    expect(await members.list()).toMatchObject({ generation: 0, warnings: [] });
 
     pool.net.crash(1);
     await pool.net.start(1, { join: true, nodes });
-    await pool.connect(1).clerk.put("k", "v");
-    expect([(await members.list()).warnings, await gaugeOf(pool, 1)]).toEqual([[], "0"]);
+    expect(await members.add(second)).toMatchObject({ warnings: [] });
+    expect(await pool.connect(2).clerk.get("k")).toBe("v");
     pool.net.crash(1);
     await pool.net.start(1, { join: true, nodes, dataDir: "/empty" });
     await pool.sleep(3000);
     expect(pool.net.node(1).status()).toMatchObject({ memberState: "waiting", groups: { kv: { term: 0 } } });
+  }),
+);
+
+test(
+  "a member that lists only itself again is named by changes, the list and a metric, and holds up no change",
+  story(async (pool) => {
+    await pool.found(1);
+    await pool.prepareGrowth(1, 2);
+    await pool.join(2, 1);
+    const { members } = pool.connect(1);
+    await members.add(pool.net.addressOf(2));
+    pool.net.crash(1);
+    await pool.net.start(1, { nodes: pool.nodes(1) });
+    await pool.net.leader("kv", [1, 2]);
+    const warningsWith = (advice: string) => [expect.stringMatching(`^node 1 would begin a new cluster .* ${advice}$`)];
+    const nodes = `1=${pool.at(1)},2=${pool.at(2)}`;
+    expect((await members.list()).warnings).toEqual(warningsWith(`add a third first, .* --join --nodes ${nodes}`));
+    expect([await gaugeOf(pool, 1), await gaugeOf(pool, 2)]).toEqual(["1", "0"]);
+
+    await pool.join(3, 1);
+    const { warnings } = await members.add(pool.net.addressOf(3));
+    expect(warnings).toEqual(warningsWith(`--join --nodes ${nodes},3=${pool.at(3)}`));
+    await pool.prepareGrowth(1, 2);
+    expect(await gaugeOf(pool, 1)).toBe("0");
   }),
 );
 
