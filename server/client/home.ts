@@ -6,6 +6,7 @@
 //
 // - If the seeds lead to several clusters, the home is that of most of them. A tie is an error. A seed that is down
 //   does not count.
+// - It is an error too if the seeds lead to a cluster and to a restore of it, and both have a leader.
 // - If the client is given an identity beforehand, no other identity counts, however many addresses lead to it. For
 //   example, the map of a sharded store records the identity of each group's cluster.
 // - A node without an identity counts if the home has none either, or if the home lists that node's boot id, the
@@ -19,8 +20,9 @@
 
 import { identityRefusal, isNamedRestore, RefusedError, type InstanceId } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
-import { floorOf } from "../protocol/instance.js";
+import { floorOf, isRestoreOf } from "../protocol/instance.js";
 import type { Membership } from "../protocol/members.js";
+import { describeSplit, SPLIT_ADVICE } from "../protocol/split.js";
 import { UNPROVEN } from "../protocol/status.js";
 import type { Link } from "./link.js";
 
@@ -55,7 +57,7 @@ export class Home {
   identity: string | null = null;
   /** Whether the client has accepted any node yet. */
   isKnown = false;
-  /** Set while the seeds lead to several clusters, none of which has most of them. */
+  /** Set while the seeds lead to several clusters, none of which has most of them, or to both sides of a split. */
   conflict: string | null = null;
   /** Whether the client has found a restore of its home, and stays only because the home may still have a leader. */
   hasSuccessor = false;
@@ -165,6 +167,21 @@ export class Home {
     if (favourite === undefined || favourite.identity === null) return;
 
     const isDoneWaiting = isOverdue || seeds.every(({ wasTried }) => wasTried);
+    if (upgraded === undefined) {
+      // A seed that has not answered may be the other side of a split, unless a node lists it and knows of no split.
+      const isVouchedFor = (seed: Link): boolean =>
+        first.some((link) => listsAll(link, [seed]) && link.list?.cluster?.split === undefined);
+      const sides = sidesOfSplits(camps);
+      const lacksList = sides.flat(2).some((link) => link.list === null && link.canForward);
+      if (!isOverdue && (lacksList || seeds.some((seed) => !seed.wasTried && !isVouchedFor(seed)))) return;
+
+      const split = sides.find((pair) => pair.every(hasLeader));
+      if (split !== undefined) {
+        this.conflict = describeLedSplit(split.flat());
+        return;
+      }
+    }
+
     // If the largest camp has no majority of the seeds, and does not list them all as members, a rival may still win.
     const isContested =
       upgraded === undefined && 2 * first.length <= seeds.length && !first.some((link) => listsAll(link, seeds));
@@ -179,7 +196,7 @@ export class Home {
         // Wait if the tie may go away: a camp without an identity may be about to show the favourite's, and a busy seed
         // may join either camp.
         if (rival.identity === null || busy.length > 0) return;
-        // Two instances of one cluster are no conflict. The later one comes first, and wins.
+        // Two instances of one cluster are no conflict here, because at most one has a leader. The first one wins.
         if (rival.identity !== favourite.identity) {
           this.conflict = describeTie(camps);
           return;
@@ -217,12 +234,37 @@ function latestInstanceOf(links: readonly Link[], identity: string): InstanceId 
   return instances.sort((a, b) => floorOf(b) - floorOf(a))[0];
 }
 
-/** Groups links by their cluster. The largest group comes first, and among equal ones the latest instance. */
+/**
+ * Groups links by their cluster. The largest group comes first. Among equal ones, it is that with a leader, and then
+ * the latest instance.
+ */
 function campsOf(links: readonly Link[]): Link[][] {
   const keyOf = ({ identity, instanceId }: Link): string => `${identity} ${instanceId}`;
   return [...new Set(links.map(keyOf))]
     .map((key) => links.filter((link) => keyOf(link) === key))
-    .sort((a, b) => b.length - a.length || floorOf(b[0]?.instanceId) - floorOf(a[0]?.instanceId));
+    .sort(
+      (a, b) =>
+        b.length - a.length ||
+        Number(hasLeader(b)) - Number(hasLeader(a)) ||
+        floorOf(b[0]?.instanceId) - floorOf(a[0]?.instanceId),
+    );
+}
+
+function hasLeader(camp: readonly Link[]): boolean {
+  return camp.some(({ mayHaveLeader }) => mayHaveLeader);
+}
+
+/** Returns the pairs of camps of which one is a restore of the other. */
+function sidesOfSplits(camps: readonly Link[][]): [restored: Link[], old: Link[]][] {
+  return camps.flatMap((restored) => {
+    const earlier = camps.filter((old) => isRestoreOf(restored[0] as Link, old[0] as Link));
+    return earlier.map((old): [Link[], Link[]] => [restored, old]);
+  });
+}
+
+function describeLedSplit(links: readonly Link[]): string {
+  const sightings = links.map(({ address, instanceId = null }) => ({ address: addressText(address), instanceId }));
+  return `${describeSplit(sightings)}. Give the addresses of one side only; ${SPLIT_ADVICE}`;
 }
 
 /** Whether the list of members has the boot id of the node behind the link. */

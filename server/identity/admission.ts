@@ -126,6 +126,9 @@ export class RemovedError extends KvraftError {
 /** The RPCs that only a leader sends: two of Raft, and two of Multi-Paxos, which is the other consensus engine. */
 const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept", "Heartbeat"];
 
+/** The RPCs with which a node asks for votes, in Raft and in Multi-Paxos. */
+const ELECTION_METHOD = /\.(RequestVote|Prepare)$/;
+
 /**
  * Between founders, a node accepts a message only from a sender whose incarnation it has recorded. After a change of
  * members that rule is too strict, because a node that lags may never have met its leader. So a message can carry a
@@ -157,6 +160,8 @@ export class AdmissionFilter {
   fromLeaders = 0;
   /** The number of incoming messages that were dropped. */
   rejected = 0;
+  /** While this returns true, the node's requests for votes are dropped; see ../membership/succession.ts. */
+  holdsElections: () => boolean = () => false;
   readonly #identity: Identity;
   /** The incarnation of each node that has called with a proof. */
   readonly #provenCallers = new Map<number, string | null>();
@@ -180,6 +185,7 @@ export class AdmissionFilter {
       call: (method, args) => {
         // A result of null means that the message was lost.
         if (!takesPart(identity.state)) return Promise.resolve(null);
+        if (this.holdsElections() && ELECTION_METHOD.test(method)) return Promise.resolve(null);
 
         const from = identity.isPersistent ? identity.incarnation : null;
         // If the list names no incarnation, use the recorded one. That is null if the two nodes have never met.

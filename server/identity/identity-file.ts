@@ -72,6 +72,10 @@ export interface Content extends StoredState {
    * one.
    */
   readonly damaged?: readonly string[];
+  /** The address of the restored cluster to which this node has given way; see ../membership/succession.ts. */
+  readonly successor?: string | undefined;
+  /** The floor of the latest restore that this node has seen while its own cluster had a leader. */
+  readonly outlivedFloor?: number;
   /** Releases before 0.13.0 keep this field, but neither read nor update it. */
   readonly etcdUrls?: EtcdUrls;
 }

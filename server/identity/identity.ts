@@ -289,6 +289,26 @@ export class Identity {
     return this.#enqueue(() => this.#update({ ...this.#content, clusterVersion }));
   }
 
+  /** @internal See `Content.successor`. */
+  get successor(): string | undefined {
+    return this.#content.successor;
+  }
+
+  /** @internal @throws as `advance` */
+  recordSuccessor(successor: string | undefined): Promise<void> {
+    return this.#enqueue(() => this.#update({ ...this.#content, successor }));
+  }
+
+  /** @internal See `Content.outlivedFloor`. */
+  get outlivedFloor(): number {
+    return this.#content.outlivedFloor ?? 0;
+  }
+
+  /** @internal @throws as `advance` */
+  recordOutlived(outlivedFloor: number): Promise<void> {
+    return this.#enqueue(() => this.#update({ ...this.#content, outlivedFloor }));
+  }
+
   /** @internal */
   get etcdUrls(): EtcdUrls | undefined {
     return this.#content.etcdUrls;

@@ -29,6 +29,7 @@ import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-op
 import { addedAt, mayBeAdded, needsListing, takesPart } from "../identity/member-state.js";
 import { askContacts, reportsOfIntended, type Report } from "../peers/reports.js";
 import { Staying } from "./staying.js";
+import { Succession } from "./succession.js";
 
 /** How often a node repeats its request to be replaced. */
 const REPLACE_INTERVAL_MS = 1000;
@@ -51,6 +52,7 @@ export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
   readonly service: Service;
   readonly #options: JoiningOptions;
+  readonly #succession: Succession;
   /**
    * The peers that were logged for returning with a different data directory, each with that directory's incarnation.
    */
@@ -64,6 +66,8 @@ export class Joining {
 
   constructor(options: JoiningOptions) {
     this.#options = options;
+    this.#succession = new Succession(options);
+    options.admission.holdsElections = () => this.#succession.holdsElections;
     this.service = makeService(JOINING_SERVICE, {
       Standing: (_args: unknown, caller?: Caller) => this.#answer(Number(caller?.name)),
       Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),
@@ -82,7 +86,7 @@ export class Joining {
 
   /**
    * Makes this node a member if it is none yet, and then watches that it stays one. Resolves when `signal` is aborted.
-   * @throws DataLostError, NotAMemberError, RemovedError
+   * @throws DataLostError, NotAMemberError, RemovedError, KvraftError (CLUSTER_RESTORED)
    */
   async join(signal: AbortSignal): Promise<void> {
     const { identity, config, peers, clock, logger } = this.#options;
@@ -120,7 +124,8 @@ export class Joining {
     // Peers that were down during admission must also record this node, and may know it with another data directory.
     const introducing = isFounder ? introduce(admission) : undefined;
     const watching = new Staying(this.#options).watch(signal, tryPersist);
-    await Promise.all([introducing, watching]);
+    const looking = identity.isPersistent ? this.#succession.watch(signal, tryPersist) : undefined;
+    await Promise.all([introducing, watching, looking]);
   }
 
   #warnOfOtherNodes(): void {
@@ -393,6 +398,9 @@ export class Joining {
       address: addressText(config.address),
       callsAt: this.#addressOfMember(caller),
       isLeading: cluster.logs.some((log) => log.getState().isLeader),
+      hasLeader: this.#succession.hasLeader,
+      hasKnownLeader: this.#succession.hasKnownLeader,
+      outlivedFloor: identity.outlivedFloor,
       isAdmitted: takesPart(state),
       isWaiting: mayBeAdded(state),
       ...(memory && { memory }),

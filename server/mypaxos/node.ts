@@ -84,7 +84,8 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   }
 
   /**
-   * Opens the data directory, connects to the peers and listens. It does not wait for a quorum; client calls do.
+   * Opens the data directory, connects to the peers and listens. It does not wait for a quorum; client calls do. At a
+   * cluster's first start, they wait for all nodes.
    * @throws ConfigError if there is no group, and everything that `startNode` throws.
    */
   async start(): Promise<this> {

@@ -12,7 +12,7 @@ import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { Internal, isIP, withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import { isIdentityRefusal, silentLogger } from "../../transport/index.js";
+import { isIdentityRefusal, isWrongServer, silentLogger } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -32,6 +32,8 @@ import { SplitWatch } from "./split-watch.js";
 
 /** The timeout of an admin RPC to a peer. */
 const ADMIN_TIMEOUT_MS = 1000;
+/** The timeout of a probe on which it depends whether this node may serve, so that a slow link does not decide. */
+const PROBE_TIMEOUT_MS = 5000;
 
 /**
  * Whether an RPC can carry entries or snapshots. Heartbeats and votes must not queue behind those (head-of-line
@@ -395,8 +397,8 @@ export class Peers {
   }
 
   /** Asks for the standing of the node behind a new connection, and closes that connection. */
-  async #askOnce(end: NodeEnd, signal?: AbortSignal): Promise<Standing | null> {
-    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, ...(signal && { signal }) };
+  async #askOnce(end: NodeEnd, signal?: AbortSignal, timeoutMs = ADMIN_TIMEOUT_MS): Promise<Standing | null> {
+    const deadline = { timeoutMs, ...(signal && { signal }) };
     try {
       await end.ready(deadline);
       const sent = groupEnd(end, NODE_GROUP).call<Standing>(`${JOINING_SERVICE}.Standing`, []);
@@ -450,8 +452,40 @@ export class Peers {
 
   /** @internal Looks for the other side of a split at the members' addresses, and logs what has changed. */
   checkForSplit(signal: AbortSignal): Promise<void> {
-    const members = this.#peers.map(({ end, ...node }) => ({ ...node, error: end.state().error }));
-    return this.#split.check(members, signal);
+    return this.#split.check(this.refusing, signal);
+  }
+
+  /** @internal The nodes of later restores that have recently answered at a member's address. */
+  get restores(): Sighting[] {
+    return this.#split.restores;
+  }
+
+  /**
+   * @internal The members at whose address the other side of a split may run. That side refuses this node because of
+   * the instance, or earlier if the restore has given the address another node id.
+   */
+  get refusing(): NodeAddress[] {
+    return this.#peers.flatMap(({ end, ...node }) => {
+      const { error } = end.state();
+      return error !== null && isWrongServer(error) && !isIdentityRefusal(error) ? node : [];
+    });
+  }
+
+  /** @internal Asks what runs at the addresses of `refusing`. Resolves to the answers of the admitted nodes. */
+  async probeRefusing(signal: AbortSignal): Promise<(Standing & { readonly node: NodeAddress })[]> {
+    const probes = this.refusing.map(async (node) => {
+      const standing = await this.#askOnce(this.#connections.probeAddress(node), signal, PROBE_TIMEOUT_MS);
+      return standing?.isAdmitted === true ? [{ ...standing, node }] : [];
+    });
+    return (await Promise.all(probes)).flat();
+  }
+
+  /** @internal Whether the first attempt to connect to some member is still in flight. */
+  get hasUntriedMember(): boolean {
+    return this.#peers.some(({ end }) => {
+      const { node, error } = end.state();
+      return node === null && error === null;
+    });
   }
 
   /** Returns an error if most peers refuse this node; see `refusalOf`. */

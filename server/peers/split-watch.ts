@@ -1,15 +1,15 @@
 // Notices that this node's cluster is split by a restore (../protocol/split.ts), for the node's log, status and
-// metrics. It only reports, because a node cannot know which side the operator wants to keep. It has two sources:
+// metrics. It only reports; ../membership/succession.ts decides whether this node must stop. It has two sources:
 //
 // - A member's address refuses this node. The node then asks what runs there, over an authenticated connection.
 // - A node from before the restore calls this one. The restored members may have none of the old addresses, so nothing
 //   else shows such a node. It is refused before it has proved a secret, so its address is reported but never dialled.
 
 import type { Clock } from "../../runtime/index.js";
-import { isIdentityRefusal, isWrongServer, type Logger, type PeerClaim } from "../../transport/index.js";
+import type { Logger, PeerClaim } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
-import { isRestoreOf, type Lineage } from "../protocol/instance.js";
+import { floorOf, isRestoreOf, type Lineage } from "../protocol/instance.js";
 import { describeSplit, SPLIT_ADVICE, type Sighting } from "../protocol/split.js";
 import type { Standing } from "../protocol/standing.js";
 
@@ -73,6 +73,12 @@ export class SplitWatch {
     return this.#withOwnSide([...this.#answered.values()]);
   }
 
+  /** The nodes of the other side that have answered at a member's address, and belong to a later restore. */
+  get restores(): Sighting[] {
+    const own = floorOf(this.#options.lineage().instanceId);
+    return [...this.#answered.values()].filter(({ instanceId }) => floorOf(instanceId) > own);
+  }
+
   /** Takes what a calling node says about itself. */
   noteCaller({ advertised: address, instanceId, clusterIdentity: identity }: PeerClaim): void {
     const { lineage, clock } = this.#options;
@@ -83,14 +89,9 @@ export class SplitWatch {
     this.#callers.set(address, { address, instanceId, atMs, sinceMs });
   }
 
-  /** Call it about once a second, with the members and the errors of their connections. */
-  async check(
-    members: readonly (NodeAddress & { readonly error: Error | null })[],
-    signal: AbortSignal,
-  ): Promise<void> {
+  /** Call it about once a second, with the members whose addresses refuse this node. */
+  async check(refusing: readonly NodeAddress[], signal: AbortSignal): Promise<void> {
     const { clock } = this.#options;
-    // The other side refuses because of the instance, or earlier if the restore has given the address another node id.
-    const refusing = members.filter(({ error }) => error !== null && isWrongServer(error) && !isIdentityRefusal(error));
     if (refusing.length > 0 && clock.now() - this.#askedAtMs >= ASK_AGAIN_MS) {
       this.#askedAtMs = clock.now();
       await Promise.all(refusing.map((node) => this.#ask(node, signal)));

@@ -1,5 +1,6 @@
 // Describes a split: nodes from before a restore run beside the restored ones. The two sides refuse each other, but
-// each may have a leader and take writes. That happens if a survivor is restored, and the lost majority boots again.
+// each may have a leader and take writes. That happens if a survivor is restored, and the lost majority boots again
+// while it cannot reach the restored nodes (../membership/succession.ts).
 //
 // Clients (../client/split-warning.ts) and nodes (../peers/split-watch.ts) each notice a split by themselves, because
 // the other side may run an older release.

@@ -38,6 +38,12 @@ export interface Standing {
   readonly callsAt?: string | null;
   /** Whether the node leads a group. */
   readonly isLeading?: boolean;
+  /** Whether the node knows a leader of some group. Releases before 0.14.0 omit this and the next two fields. */
+  readonly hasLeader?: boolean;
+  /** Whether it has known one since its process started. */
+  readonly hasKnownLeader?: boolean;
+  /** The floor of the latest restore that the node has outlived, or 0; see ../membership/succession.ts. */
+  readonly outlivedFloor?: number;
   /** Whether the node may take part in consensus with its data directory. */
   readonly isAdmitted: boolean;
   /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */

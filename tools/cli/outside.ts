@@ -128,6 +128,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   HEAP_TOO_SMALL: Exit.heap,
   REMOVED: Exit.removed,
   NOT_A_MEMBER: Exit.node,
+  CLUSTER_RESTORED: Exit.node,
   BUSY: Exit.unavailable,
   NOT_LEADER: Exit.refused,
   TRANSFER_FAILED: Exit.refused,

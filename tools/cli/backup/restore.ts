@@ -71,7 +71,7 @@ const ownFlags = {
 };
 
 const OLD_MACHINES = [
-  "an old machine that is off now may boot again, and a majority of old nodes would then serve the old data:",
+  "an old machine that is off now may boot again, and old nodes that cannot reach a restored one would serve the old data:",
   "  unplug or block each one now, and move its data directory aside before its node starts",
   "  give every program only the new nodes' addresses",
   '  if old nodes have returned, delete nothing, and follow "Old nodes have returned" in docs/operate/recovery.md',

@@ -153,6 +153,8 @@ export class FleetMachine extends Machine {
     const codes = [error, error.cause].map((each) => (each as { code?: string } | undefined)?.code);
     if (codes.includes("REMOVED")) return this.#onRemoved(service, error.message);
     this.#context.note(`${nameOf(service)} exits: ${error.message}`);
+    // Only a retired node may give way to a restore. No copy may stop a member.
+    if (codes.includes("CLUSTER_RESTORED") && !service.site.members.includes(service)) return this.stop(false);
     this.crash(false);
     if (codes.includes("DISK_FAILED") || codes.includes("DISK_FULL")) return this.#startSoon();
     // With `replaceLostData`, a node that has lost files gets its data from its peers at its next start.
