@@ -90,6 +90,14 @@ export class Nodes extends LocalCluster {
     return until(WAIT_MS, "a node has the expected status", find, POLL_MS);
   }
 
+  /** Begins the cluster, which needs all nodes, and then stops node `id`. */
+  async beginWithout(id: number): Promise<void> {
+    await Promise.all(this.ids.map((each) => this.start(each)));
+    await using client = this.connect();
+    for (const each of this.ids) await this.until(client, (status) => status.id === each && status.isAdmitted);
+    await this.terminate(id);
+  }
+
   override async close(): Promise<void> {
     await super.close();
     await this.#links?.close();

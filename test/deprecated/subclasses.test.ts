@@ -34,7 +34,9 @@ test("an override of KvStore.restore can read a large snapshot from another node
       }
     }
     const start = (id: number) => net.start(id, { stateMachines: { own: new Copying() }, logMemoryBytes: 10_000 });
-    await Promise.all([1, 2].map(start));
+    await Promise.all([1, 2, 3].map(start));
+    await net.leader("own");
+    net.crash(3);
     // The snapshot must be larger than one read from its file.
     for (const key of "abc") {
       await net

@@ -35,8 +35,14 @@ test("a client, status and the restored node notice old nodes of the last releas
   await returned.clerk.put("k", "v", LIMIT);
 
   const list = nodes.map(({ host, port }) => `${host}:${port}`).join(",");
-  const { out } = await kvraft(["status", "--nodes", list], { KVRAFT_SECRET: SECRET });
-  expect(out).toContain(`${SPLIT}: restored nodes run at 127.0.0.1:${nodes[0].port},`);
+  const run = (args: string[]) => kvraft(args, { KVRAFT_SECRET: SECRET });
+  const sides = `${SPLIT}: restored nodes run at 127.0.0.1:${nodes[0].port},`;
+  // The old nodes report the split about a second after their start.
+  await expect
+    .poll(async () => (await run(["get", "k", "--nodes", list])).err, { timeout: WAIT_MS })
+    .toMatch(/one side only/);
+  const { out } = await run(["status", "--nodes", `127.0.0.1:${nodes[1].port}`]);
+  expect(out).toContain(sides);
   expect(out.match(/what to do: .*/g)).toEqual([expect.stringContaining("delete nothing")]);
   await expect.poll(() => survivor.status().split?.length, { timeout: WAIT_MS }).toBe(3);
 });

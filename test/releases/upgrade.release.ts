@@ -158,25 +158,13 @@ const RECENT = [...new Set([BEHIND.at(-1)!, LATEST])].map(
   (release) => [release === LATEST ? "the latest release" : release.name, release] as const,
 );
 
-test.each([
-  ...RECENT.map(([name, release]) => [name, "inside", release] as const),
-  [BEHIND.at(-1)!.name, "outside", BEHIND.at(-1)!] as const,
-])(
-  "a new cluster with one node of %s %s its first majority has that release's cluster version until the node is upgraded",
-  async (_, place, release) => {
+test.each([...RECENT, [BEHIND.at(-1)!.name, BEHIND.at(-1)!] as const])(
+  "a new cluster with one node of %s has that release's cluster version until the node is upgraded",
+  async (_, release) => {
     const cluster = await MixedCluster.create({});
     cluster.scripts.set(1, current.script).set(2, current.script).set(3, Build.of(release).script);
-    // A new cluster takes the highest version of its running nodes, so the old node must be up by the first election.
-    if (place === "inside") {
-      await Promise.all([1, 3].map((id) => cluster.start(id)));
-      await cluster.leader();
-      await cluster.start(2);
-    } else {
-      // The current nodes do not need the old one for a majority, but their leader must ask for its version.
-      await cluster.start(3);
-      await Promise.all([1, 2].map((id) => cluster.start(id)));
-      await cluster.leader();
-    }
+    await Promise.all(cluster.ids.map((id) => cluster.start(id)));
+    await cluster.leader();
     const client = cluster.clientOf(current);
     for (const id of cluster.ids) {
       await client.clerk.append("key", String(id), LIMIT);

@@ -76,7 +76,10 @@ describe("a numeric certificate that is no node's gets no keys, backups or opera
   test("through a node that waits to be added, until a member's certificate adds it", async () => {
     const id = Number(STAFF);
     const { at, start } = await machines([1, id]);
-    await (await start(1, [1])).clerk.put("payroll", "5000");
+    const alone = await start(1, [1]);
+    await alone.clerk.put("payroll", "5000");
+    await alone.close();
+    await start(1, [1, id], { join: true });
     const { logger, linesWith } = recorder();
     const files = new PemFiles(authority.issue(STAFF));
     const joiner = await start(id, [1, id], { join: true, logger, tls: files.setting });

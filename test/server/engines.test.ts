@@ -74,8 +74,10 @@ describe("two engines", () => {
     { tags: "slow" },
     async () => {
       const nodes = await TestNodes.prepare(3, { httpPort: 0 });
-      const engineOf = (id: number) => (id === 1 ? "raft" : "paxos");
-      await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: engineOf(id) })));
+      await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: "paxos" })));
+      await until(WAIT_MS, "the cluster begins", () => nodes.all.every((node) => node.status().isAdmitted));
+      await nodes.stop(1);
+      await nodes.start(1, { engine: "raft", dataDir: scratch() });
       await using client = connect({ nodes: nodes.addresses });
       await client.clerk.put("k", "v");
       expect(await client.clerk.get("k")).toBe("v");

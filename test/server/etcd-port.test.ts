@@ -19,6 +19,24 @@ import { until } from "../harness/waiting.js";
 const put = (key: string): object => ({ key: base64(key), value: base64("value") });
 
 describe("a node's port for etcd's API", () => {
+  test("serves not even a serializable read once the node has given way to a restore", async () => {
+    const cluster = await EtcdNodes.start(2);
+    await cluster.post(2, "kv/put", put("k"));
+    const read = () => cluster.post(2, "kv/range", { key: base64("k"), serializable: true });
+    expect(await read()).toMatchObject({ count: "1" });
+    // A snapshot lets the node read the key after a restart, without a leader.
+    await cluster.node(2).snapshot("kv");
+    const backup = await collect(cluster.node(1).backup());
+    for (const id of [1, 2]) await cluster.stop(id);
+    const survivor = { dataDir: scratch(), nodes: cluster.nodes.addresses.slice(0, 1) };
+    await restore(backup, survivor);
+    await cluster.start(1, survivor);
+
+    const old = await cluster.start(2);
+    expect(await new Promise((resolve) => old.on("error", resolve))).toMatchObject({ code: "CLUSTER_RESTORED" });
+    expect(await read()).toMatchObject({ code: 14 });
+  });
+
   test("serves the chosen group, and shows in the status and the metrics", async () => {
     const cluster = await EtcdNodes.prepare(1, { groups: ["kv", "other"], etcdGroup: "other" });
     const node = await cluster.start(1, { etcdPort: 0 });
@@ -179,7 +197,7 @@ describe("a node's port for etcd's API", () => {
     const { addresses, dataDir } = cluster.nodes;
     const nodes = addresses.slice(0, 1);
     await restore(await collect(old.node(1).backup()), { dataDir, nodes });
-    const first = await cluster.start(1, { nodes });
+    const first = await cluster.start(1, { join: true });
     await cluster.start(2, { join: true });
     expect(await listOn(cluster, 2)).toMatchObject({ code: 14 });
     await first.members.add(addresses[1]!, { learner: true });

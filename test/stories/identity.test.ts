@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 
 import type { KvraftError } from "../../runtime/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { beginWithMajority } from "../harness/old-founders.js";
 import { seedsOf } from "../harness/runner/depth.js";
 import { kvOf, nodeStory, withNodes } from "../harness/sim/node-story.js";
 
@@ -42,9 +43,10 @@ test(
           await cluster.until(() => kvOf(cluster, 1).store!.revision === 1);
           const { term, lastIndex, lastTerm } = kvOf(cluster, 1);
           // While node 1 is away, nodes 2 and 3 are replaced: to each other they are as new as at the first start.
-          cluster.crash(1);
-          await replaceTwo(cluster);
-          // They form a cluster, in the same term, and longer logs win elections.
+          for (const id of cluster.ids) cluster.crash(id);
+          for (const id of [2, 3]) cluster.machine(id).disk.lose(`/data/node-${id}`);
+          await beginWithMajority(cluster, [2, 3]);
+          // Under an older release they have formed a cluster, in the same term, and longer logs win elections.
           const { clerk } = cluster.connect();
           for (let i = 0; i < 5; i++) await clerk.append("k", "new");
           expect(kvOf(cluster, 2).term).toBeGreaterThanOrEqual(term);

@@ -58,7 +58,7 @@ test("the commands in messages work as they are printed", async () => {
   const run = (...args: string[]) => kvraft([...args, "--nodes", one, ...access, "--timeout", "30s"]);
   const change = (...args: string[]) => run("member", ...args);
   const founding = shell`kvraft serve --myid 1 --nodes ${`1=${one}`} ${access}`;
-  const founder = type(founding);
+  const alone = type(founding);
   expect(await run("put", "k", "v")).toMatchObject({ code: Exit.ok });
 
   // A refused `member add` says how to start the node, and that node says how to add it.
@@ -71,14 +71,20 @@ test("the commands in messages work as they are printed", async () => {
     return { child, line, add };
   };
   const [second, third] = await Promise.all([prepare(`2=${two}`), prepare(`3=${three}`)]);
+  // The founder must first be restarted, as the refusal says.
+  const [, restart] = /restart it with (.*), and repeat/.exec((await change("add", `2=${two}`)).err)!;
+  await alone.kill("SIGTERM");
+  const founder = type(`${founding.replace(/--nodes \S+/, "")} ${restart}`);
+  await logged(founder, /(the node has started)/);
   await succeeds(second.add);
   const { out } = await change("add", `3=${three}`, "--no-wait");
   await succeeds(/"(kvraft member list.*)" shows/.exec(out)![1]!);
   expect(await change("add", `3=${three}`)).toMatchObject({ code: Exit.ok });
 
-  // The founder loses its disk, and begins a new cluster, because its command names no other node.
+  // The founder loses its disk, and begins a new cluster, because it gets its first command, which names no other node.
   await founder.kill();
   rmSync(join(cwd, "kvraft-data", "node-1"), { recursive: true });
+  mkdirSync(join(cwd, "kvraft-data", "node-1"));
   const wiped = type(founding);
   const [aside = "", repair] = await logged(wiped, /move (.*) aside and start this node once with (.*): it gets/);
   expect(await wiped.ended).toBe(Exit.node);

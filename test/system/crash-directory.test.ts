@@ -13,6 +13,7 @@ const TIMEOUT_MS = 300;
 const END_MS = 60_000;
 
 async function startLate({ cluster, load }: Scene): Promise<void> {
+  await cluster.kill(3);
   await load.progress(byDepth(50, 200));
   expect(await cluster.statusOf(3)).toBeUndefined();
   const { id: leader } = await cluster.leader();
@@ -70,8 +71,8 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
 
 // server/simulated/group/failover.test.ts shows that the two do not wait for the third.
 crashTest(
-  "two nodes work while the third has never started, and it joins when it starts",
-  { settings: { timeout: TIMEOUT_MS }, startsLater: [3] },
+  "two nodes work while the third is down from the beginning, and it catches up when it starts",
+  { settings: { timeout: TIMEOUT_MS } },
   startLate,
 );
 

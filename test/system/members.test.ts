@@ -102,6 +102,8 @@ test.each(STORIES)(
       settings: { ...FEW_HEARTBEATS, engine, maxRaftState: MAX_RAFT_STATE },
     });
     await cluster.start(1);
+    await cluster.terminate(1);
+    await cluster.start(1, "--join", "--nodes", cluster.listOf(1, 2));
     const client = new SteadyClient(cluster.addressOf(1));
     try {
       const story = change(cluster, client);

@@ -14,6 +14,7 @@ import { Child, freePorts } from "../../tools/launcher/index.js";
 import { contentsOf } from "../harness/backups.js";
 import { corruptItem } from "../harness/corrupt-item.js";
 import { readText } from "../harness/documents.js";
+import { asAdmitted } from "../harness/old-founders.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 import { scriptFor } from "../harness/process/processes.js";
@@ -38,7 +39,8 @@ const SECTIONS = new Map(
 const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
 const CONFLICT = "A conflict that remains";
 const TWO_CLUSTERS = "Two clusters claim one node";
-const RETURNED = "Old nodes have returned";
+const REFUSING = "The old nodes refuse to serve";
+const RETURNED = "Both sides serve";
 const SINGLE = ["A damaged only copy"];
 const SHARDED = ["A move that does not finish", "A lost shard group"];
 
@@ -82,7 +84,7 @@ function damage(cwd: string, id: number, from: string): void {
 
 test("each section with commands is run below", () => {
   expect([...SECTIONS.keys()].sort()).toEqual(
-    [...PLAIN, CONFLICT, TWO_CLUSTERS, RETURNED, ...SINGLE, ...SHARDED].sort(),
+    [...PLAIN, CONFLICT, TWO_CLUSTERS, REFUSING, RETURNED, ...SINGLE, ...SHARDED].sort(),
   );
 });
 
@@ -136,52 +138,87 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
   expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
 });
 
-test.for([
-  { kept: "restored", other: "old" },
-  { kept: "old", other: "restored" },
-])("the lost majority returns, and the operator keeps the $kept side", async ({ kept, other }) => {
-  const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+test("the lost majority returns and refuses on both ports, and the operator goes back to its data", async () => {
+  const [etcdPort, ...ports] = await freePorts(4);
+  const addresses = ports.map((port) => `127.0.0.1:${port}`);
   const [a, b, c] = addresses;
-  const commands = SECTIONS.get(RETURNED)!.map((line) =>
-    line.replace(/\b([abc]):7001/g, (_, host) => addresses["abc".indexOf(host)]),
-  );
-  const [diff, reunite] = commands.slice(-2);
   const nodes = `1=${a},2=${b},3=${c}`;
-  const { cwd, type, run, serve, client, untilWell } = terminal(nodes);
+  const { type, run, serve, client, untilWell } = terminal(nodes);
   const original = [1, 2, 3].map((id) => serve(id));
-  await client.clerk.put("stock", "before the outage", LIMIT);
+  await client.clerk.put("stock", "old", LIMIT);
   await untilWell();
   await client.verify();
   await client.close();
   await Promise.all(original.map((child) => child.kill()));
-
   await run("npx kvraft backup survivor.backup --from-dir kvraft-data/node-1");
-  const steps = await run(`npx kvraft restore survivor.backup --nodes 1=${a} --data-dir rebuilt`);
-  expect(steps).toMatch(/may boot again.*unplug or block.*only the new nodes' addresses/s);
-  expect(steps).toContain(`follow "${RETURNED}"`);
+  await run(`npx kvraft restore survivor.backup --nodes 1=${a} --data-dir rebuilt`);
   const survivor = serve(1, `1=${a}`, "rebuilt");
   await run(`npx kvraft put stock restored --nodes ${a} --timeout 60s`);
-  const both = [survivor, serve(2), serve(3)];
-  await run(`npx kvraft put stock old --nodes ${b},${c} --timeout 60s`);
-  await until(WAIT_MS, "all nodes log it", () => both.every(({ stderr }) => stderr.includes("split by a restore")));
 
-  // A program that was given only the restored node's address is safe, and any other is warned.
-  expect(await run(`npx kvraft get stock --nodes ${a}`)).toBe("restored");
-  const warned = type("npx kvraft get stock");
-  expect(await warned.ended).toBe(Exit.ok);
-  expect(warned.stderr.match(/^kvraft: warning: the cluster is split by a restore/gm)).toHaveLength(1);
-  const status = await run("npx kvraft status", Exit.no);
-  expect(status.match(/what to do: .*/g)).toEqual([expect.stringContaining(`"${RETURNED}"`)]);
+  const serveWithEtcd = () => type(`npx kvraft serve --myid 2 --etcd-port ${etcdPort}`);
+  for (const old of [serveWithEtcd(), serve(3)]) {
+    expect(await old.ended).toBe(Exit.node);
+    expect(old.stderr).toContain(`from before a restore of this cluster, which has answered at ${a}`);
+  }
+  expect(await run("npx kvraft get stock")).toBe("restored");
+  await survivor.kill("SIGTERM");
+  const again = serveWithEtcd();
+  expect([await again.ended, again.stdout]).toEqual([Exit.node, ""]);
 
-  for (const line of commands.slice(0, -2)) await run(line);
-  expect((await run(diff, 1)).match(/^[<>].*/gm)).toHaveLength(2);
-  await Promise.all(both.map((child) => child.kill("SIGTERM")));
-  await run(reunite.replace("restored-side", `${kept}-side`));
+  for (const line of SECTIONS.get(REFUSING)!) await run(line.replace("1=a:7001,2=b:7001,3=c:7001", nodes));
   for (const id of [1, 2, 3]) serve(id, nodes, "reunited");
-  expect(await run("npx kvraft get stock --timeout 60s")).toBe(kept);
-  await until(WAIT_MS, "status finds nothing wrong", async () => (await type("npx kvraft status").ended) === Exit.ok);
-  expect(readFileSync(join(cwd, `${other}-side.jsonl`), "utf8")).toContain(`{"key":"stock","value":"${other}"}`);
+  expect(await run("npx kvraft get stock --timeout 60s")).toBe("old");
 });
+
+test.for([
+  { kept: "restored", other: "old" },
+  { kept: "old", other: "restored" },
+])(
+  "the lost majority returns before the restored node runs, and the operator keeps the $kept side",
+  async ({ kept, other }) => {
+    const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+    const [a, b, c] = addresses;
+    const commands = SECTIONS.get(RETURNED)!.map((line) =>
+      line.replace(/\b([abc]):7001/g, (_, host) => addresses["abc".indexOf(host)]),
+    );
+    const [diff, reunite] = commands.slice(-2);
+    const nodes = `1=${a},2=${b},3=${c}`;
+    const { cwd, type, run, serve, client, untilWell } = terminal(nodes);
+    const original = [1, 2, 3].map((id) => serve(id));
+    await client.clerk.put("stock", "before the outage", LIMIT);
+    await untilWell();
+    await client.verify();
+    await client.close();
+    await Promise.all(original.map((child) => child.kill()));
+
+    await run("npx kvraft backup survivor.backup --from-dir kvraft-data/node-1");
+    const steps = await run(`npx kvraft restore survivor.backup --nodes 1=${a} --data-dir rebuilt`);
+    expect(steps).toMatch(/may boot again.*unplug or block.*only the new nodes' addresses/s);
+    expect(steps).toContain('follow "Old nodes have returned"');
+    const both = [serve(2), serve(3)];
+    await run(`npx kvraft put stock old --nodes ${b},${c} --timeout 60s`);
+    both.push(serve(1, `1=${a}`, "rebuilt"));
+    await run(`npx kvraft put stock restored --nodes ${a} --timeout 60s`);
+    await until(WAIT_MS, "all nodes log it", () => both.every(({ stderr }) => stderr.includes("split by a restore")));
+
+    // A program that was given only the restored node's address is safe, and one with both sides is refused.
+    expect(await run(`npx kvraft get stock --nodes ${a}`)).toBe("restored");
+    const refused = type("npx kvraft get stock");
+    expect(await refused.ended).not.toBe(Exit.ok);
+    expect(refused.stderr).toMatch(/the cluster is split by a restore.*one side only/);
+    const status = await run(`npx kvraft status --nodes ${b},${c}`, Exit.no);
+    expect(status.match(/what to do: .*/g)).toEqual([expect.stringContaining('"Old nodes have returned"')]);
+
+    for (const line of commands.slice(0, -2)) await run(line);
+    expect((await run(diff, 1)).match(/^[<>].*/gm)).toHaveLength(2);
+    await Promise.all(both.map((child) => child.kill("SIGTERM")));
+    await run(reunite.replace("restored-side", `${kept}-side`));
+    for (const id of [1, 2, 3]) serve(id, nodes, "reunited");
+    expect(await run("npx kvraft get stock --timeout 60s")).toBe(kept);
+    await until(WAIT_MS, "status finds nothing wrong", async () => (await type("npx kvraft status").ended) === Exit.ok);
+    expect(readFileSync(join(cwd, `${other}-side.jsonl`), "utf8")).toContain(`{"key":"stock","value":"${other}"}`);
+  },
+);
 
 test("one node is grown by editing nodes: the operator takes the wrong way, and then the right one", async () => {
   const [makeFolder, saveOwn, saveOthers, list, moveOther, joinAgain, add, moveOwn, replace] =
@@ -193,6 +230,13 @@ test("one node is grown by editing nodes: the operator takes the wrong way, and 
   const alone = serve(1, members[0]);
   await run("npx kvraft put old lamp --timeout 60s");
   await alone.kill("SIGTERM");
+  for (const id of [2, 3]) {
+    const waiting = serve(id);
+    await until(WAIT_MS, `node ${id} waits`, () => waiting.stderr.includes("no answer from node 1"));
+    await waiting.kill("SIGTERM");
+    const file = join(cwd, `kvraft-data/node-${id}/node.json`);
+    writeFileSync(file, asAdmitted(readFileSync(file, "utf8")));
+  }
   const others = [serve(2), serve(3)];
   await run("npx kvraft put new desk --timeout 60s");
   const stopped = serve(1);

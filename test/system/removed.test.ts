@@ -17,7 +17,9 @@ const CLOSES = [
 
 test("a removed node exits with the code for removal also if its close fails or never ends", async () => {
   const nodes = await TestNodes.prepare(1 + CLOSES.length);
-  const { members } = await nodes.start(1, { nodes: nodes.addresses.slice(0, 1) });
+  await nodes.start(1, { nodes: nodes.addresses.slice(0, 1) });
+  await nodes.stop(1);
+  const { members } = await nodes.start(1, { join: true });
   const all = nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`);
   const stories = CLOSES.map(async ([body, logged], i) => {
     const id = i + 2;

@@ -25,7 +25,7 @@ export async function measureCatchUp(nodes: Nodes, random: Random, limitSeconds:
     links.change(LATE, id, FAR);
     links.change(id, LATE, FAR);
   }
-  await Promise.all(early.map((id) => nodes.start(id)));
+  await nodes.beginWithout(LATE);
   await using client = nodes.connect();
   await nodes.until(client, isLeader);
   const clerks = Array.from({ length: CLERKS }, () => client.makeClerk());

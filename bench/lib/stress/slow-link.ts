@@ -28,7 +28,7 @@ export async function measureSlowLink(nodes: Nodes, random: Random, scene: Scene
   const { megabits, clients, valueBytes, leastPart } = scene;
   const links = await nodes.link(random);
   links.changeAll({ bytesPerSecond: megabits * MEGABIT });
-  await Promise.all([1, 2].map((id) => nodes.start(id)));
+  await nodes.beginWithout(3);
   await using client = nodes.connect();
   await nodes.until(client, isLeader);
   const clerks = Array.from({ length: clients }, () => client.makeClerk());

@@ -29,7 +29,7 @@ export interface Scene {
   readonly random: Random;
 }
 
-export interface CrashOptions extends Pick<ProcessClusterOptions, "startsLater" | "starterFor"> {
+export interface CrashOptions extends Pick<ProcessClusterOptions, "starterFor"> {
   readonly engines?: readonly EngineName[];
   readonly limitMs?: number;
   readonly settings?: Partial<NodeConfig>;

@@ -30,8 +30,6 @@ export interface ProcessClusterOptions {
   readonly links: Pick<Links, "nodes" | "addressesFor">;
   /** Returns a command prefix that puts the node's data directory on a file system which others reach through /proc. */
   readonly starterFor?: ((directory: string) => readonly string[]) | undefined;
-  /** The nodes that `startAll` does not start. */
-  readonly startsLater?: readonly number[];
 }
 
 interface Claim {
@@ -69,7 +67,7 @@ export class ProcessCluster extends LocalCluster {
 
   /** Starts the nodes, and resolves once there is a leader. */
   override async startAll(): Promise<void> {
-    await Promise.all(this.others(...(this.#options.startsLater ?? [])).map((id) => this.start(id)));
+    await super.startAll();
     await this.leader();
   }
 

@@ -28,6 +28,17 @@ export function nodeStory(
     });
 }
 
+/** Starts a new cluster, whose node `id` fails as soon as all nodes have answered each other. */
+export async function beginWithout(
+  cluster: NodeCluster,
+  id: number,
+  start = (each: number): Promise<unknown> => cluster.start(each),
+): Promise<void> {
+  await Promise.all(cluster.ids.map((each) => start(each)));
+  await cluster.until(() => cluster.running.every((node) => node.status().isAdmitted));
+  cluster.crash(id);
+}
+
 /** Returns the status of a node's key/value group. */
 export function kvOf(cluster: NodeCluster, id: number): GroupStatus {
   return cluster.node(id).status().groups["kv"] as GroupStatus;

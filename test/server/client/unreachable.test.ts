@@ -16,7 +16,8 @@ async function errorOf(call: Promise<unknown>): Promise<unknown> {
 }
 
 test("a timeout lists the nodes that were tried and the last reply of each", async () => {
-  const nodes = await TestNodes.prepare(3);
+  const nodes = await TestNodes.start(3);
+  for (const id of [1, 2, 3]) await nodes.stop(id);
   await nodes.start(1);
   await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
   const heard = nodes.addresses.map(({ id, port }) => ({

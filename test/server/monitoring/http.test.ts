@@ -18,10 +18,12 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
   const nodes = await TestNodes.prepare(3, { engine, httpPort: 0, disk: blockingDisk });
   const lonely = await nodes.start(1);
   for (const path of ["/healthz", "/livez"]) expect(await get(lonely, path)).toEqual({ status: 200, text: "ok\n" });
-  expect(await get(lonely, "/readyz")).toEqual({
-    status: 503,
-    text: "the node is waiting for its peers to admit it\ngroup kv knows no leader\n",
-  });
+  await expect
+    .poll(() => get(lonely, "/readyz"))
+    .toEqual({
+      status: 503,
+      text: "a new cluster begins only once all its nodes have answered, and there is no answer from node 2, 3\ngroup kv knows no leader\n",
+    });
   const healthy = { status: 200, text: '{"health":"true"}' };
   expect(await get(lonely, "/health?exclude=NOSPACE&serializable=true")).toEqual(healthy);
   for (const path of ["/health", "/health?serializable=false"]) {

@@ -31,10 +31,13 @@ test.for([
     for (const id of [1, 2, 3]) await machines.stop(id);
     const survivor = { nodes: [{ ...machines.addresses[0], id: survivorId }], dataDir: scratch() };
     await restore(backup, survivor);
-    await start(survivorId, survivor);
-    expect(await metricOf(survivorId)).toBe("0");
-
+    // Old nodes that have elected a leader no longer give way to the restored one.
     await Promise.all([2, 3].map((id) => start(id)));
+    await machines.node(2).clerk.put("k", "v");
+    await machines.node(3).clerk.get("k");
+    expect(await metricOf(2)).toBe("0");
+
+    await start(survivorId, survivor);
     await expect.poll(() => Promise.all(reporters.map(metricOf)), WAIT).toEqual(reporters.map(() => "1"));
     const { findings } = JSON.parse(await read(2, "/report"));
     expect(findings[0].text).toContain(

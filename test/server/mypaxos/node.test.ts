@@ -218,7 +218,6 @@ describe("a node", () => {
 
   test("runs Multi-Paxos; one with another engine is refused, and its data too", async () => {
     const nodes = await PaxosNodes.start([1, 2]);
-    expect(await nodes.client().submit("x", 1)).toBe("1:x");
     expect(nodes.node(1).status().engine).toBe("paxos");
     // With an empty directory the node starts, but its peers refuse it.
     const outsider = await nodes.start(3, { engine: "raft" });
@@ -233,7 +232,6 @@ describe("a node", () => {
       message: expect.stringMatching(/belongs to engine "paxos", but the configuration says "raft"/) as string,
     });
     await nodes.start(2);
-    expect(await nodes.client().submit("y", 1)).toBe("2:y");
   });
 });
 
@@ -331,10 +329,15 @@ describe("a client", () => {
 const names = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
 describe.each(ENGINES)("nodes that are down, over $name", ({ name }) => {
-  test("a node that was never started stalls no other", async () => {
+  test("the first start needs every node, and from then on one that is down stalls no other", async () => {
     const nodes = await PaxosNodes.start([1, 2], {}, name);
+    await until(WAIT_MS, "node 1 waits for node 3 alone", () => String(nodes.node(1).status().awaitedFounders) === "3");
+    await expect(nodes.client().submit("x", 2, { timeoutMs: 1000 })).rejects.toThrow("no answer from node 3");
+    await nodes.start(3);
     const client = nodes.client();
-    for (let i = 1; i <= 20; i++) expect(await client.submit("x", 1)).toBe(`${i}:x`);
+    expect(await client.submit("x", 1)).toBe("1:x");
+    await nodes.kill(3);
+    for (let i = 2; i <= 20; i++) expect(await client.submit("x", 1)).toBe(`${i}:x`);
     await nodes.start(3);
     await nodes.reach(3, 1, 20);
   });

@@ -56,9 +56,9 @@ describe.each([
     withNodes(tell, { settings: { engine, groups } });
 
   test(
-    "are copies from a new cluster's first call on, with one node down",
+    "are copies from a new cluster's first call on",
     story(async (cluster) => {
-      await Promise.all([1, 2].map((id) => start(cluster, id)));
+      await Promise.all(cluster.ids.map((id) => start(cluster, id)));
       await expectBatch(cluster, [1, 2]);
     }),
   );

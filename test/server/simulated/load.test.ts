@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { StateMachine } from "../../../service/index.js";
-import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { beginWithout, kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { Sum } from "../../harness/sim/sum.js";
 
 const KB = 1024;
@@ -120,7 +120,7 @@ describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
     return withNodes(
       async (cluster) => {
         const start = (id: number): Promise<unknown> => cluster.start(id, { stateMachines: { large: large() } });
-        await Promise.all([start(1), start(2)]);
+        await beginWithout(cluster, 3, start);
         const leader = await cluster.leader("large", [1, 2]);
         // For a node that has been away for ten minutes, the leader keeps 8 MB of its log. This one needs more, and so
         // the snapshot.

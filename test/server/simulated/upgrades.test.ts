@@ -19,7 +19,7 @@ import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
-import { withNodes } from "../../harness/sim/node-story.js";
+import { beginWithout, withNodes } from "../../harness/sim/node-story.js";
 
 const HELD = { maxClusterVersion: 1 };
 const A_YEAR = { ttlMs: 365 * 86_400_000 };
@@ -47,10 +47,10 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
       const names = ["a", "b", "c", "d"];
       const each = (make) => Object.fromEntries(names.map((name) => [name, make()]));
       const machine = () => ({ apply: () => 1, query: () => 1, snapshot: () => [], restore: () => {} });
-      for (const id of [1, 2]) {
+      await beginWithout(cluster, 3, (id) => {
         const groups = { stateMachines: each(machine), groupSettings: each(() => ({ rules: 2 })) };
-        await cluster.start(id, { engine, maxClusterVersion: 2, ...groups });
-      }
+        return cluster.start(id, { engine, maxClusterVersion: 2, ...groups });
+      });
       await wait(cluster);
       expect(cluster.node(1).status()).toMatchObject({ clusterVersion: 2, groups: each(() => ({ rules: 2 })) });
     }));
@@ -58,7 +58,7 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
   test(
     "is the newest in a new cluster from its first call, with one node down",
     story(async (cluster) => {
-      await Promise.all([cluster.start(1), cluster.start(2)]);
+      await beginWithout(cluster, 3);
       await cluster.connect().clerk.put("k", "v", A_YEAR);
       await untilNewest(cluster);
       const metrics = await cluster.node(1).metrics();
@@ -70,7 +70,7 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
   test(
     "is no reason for a node that has yet to catch up to refuse a change of a user",
     story(async (cluster) => {
-      await Promise.all([cluster.start(1), cluster.start(2)]);
+      await beginWithout(cluster, 3);
       await cluster.connect().users.set("web");
       const web = (await cluster.node(1).users()).find(({ name }) => name === "web")!;
       // The record names the key that has signed its secret, which takes cluster version 3.

@@ -20,14 +20,16 @@ test(
   async () => {
     const nodes = await TestNodes.prepare(2, { disk: blockingDisk });
     const [one, two] = nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`) as [string, string];
-    const first = await nodes.start(1, { nodes: nodes.addresses.slice(0, 1) });
-    const groups = new Set<string>();
-    first.on("leader", ({ group }) => groups.add(group));
-    const removed = new Promise((resolve) => first.once("removed", resolve));
+    const alone = { nodes: nodes.addresses.slice(0, 1) };
+    await nodes.start(1, alone);
     const second = await nodes.start(2, { join: true });
     const member = (line: string, seed = one) =>
       kvraft(["member", ...line.split(" "), "--timeout", "1m"], { KVRAFT_NODES: seed });
 
+    const cure = `restart it with --join --nodes ${one},${two}`;
+    expect(await member(`add ${two}`)).toMatchObject({ code: 4, err: expect.stringContaining(cure) });
+    await nodes.stop(1);
+    await nodes.start(1, { join: true });
     expect((await member(`add ${two} --dry-run`)).out).toContain(
       `node 2 would be added as a voter\nvoters: ${one},${two}\n`,
     );
@@ -38,9 +40,15 @@ test(
     expect((await member("list")).out).toMatch(
       /^node +address +role +state +leads +lag +change\n1 .* voter .*\n2 .* voter /,
     );
-    const cure = `restart it with --join --nodes ${one},${two}`;
+
+    await nodes.stop(1);
+    const first = await nodes.start(1, alone);
+    const groups = new Set<string>();
+    first.on("leader", ({ group }) => groups.add(group));
+    const removed = new Promise((resolve) => first.once("removed", resolve));
+    const again = await member(`add ${two}`);
     const status = await kvraft(["status", "--timeout", "1m"], { KVRAFT_NODES: one });
-    for (const { out } of [repeated, await member("list"), status]) expect(out).toContain(cure);
+    for (const { out } of [again, await member("list"), status]) expect(out).toContain(cure);
     expect(status.code, status.out).toBe(0);
     expect(await member("remove 7")).toMatchObject({ code: 4, err: expect.stringContaining("[NO_SUCH_MEMBER]") });
     expect(await member("remove 1", two)).toMatchObject({

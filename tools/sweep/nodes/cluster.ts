@@ -38,7 +38,8 @@ export class NodeCluster {
   constructor(runtime: Runtime, options: NodeClusterOptions = {}) {
     const { nodes: count = 3, spares = 0, settings = {}, conditions = {}, disk = {}, processor } = options;
     this.runtime = runtime;
-    this.#settings = settings;
+    // A story chooses the settings of each boot, so its single node may grow without a restart.
+    this.#settings = { isManaged: true, ...settings };
     const addresses = addressesOf(count + spares, 1);
     this.#machineAddresses = addresses;
     this.addresses = addresses.slice(0, count);

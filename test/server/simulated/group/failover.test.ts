@@ -50,11 +50,13 @@ describe.each(["raft", "paxos"] as const)("after the leader freezes (%s)", (engi
     }));
 });
 
-test.each(["raft", "paxos"] as const)("two nodes work without delay while the third has never started (%s)", (engine) =>
+test.each(["raft", "paxos"] as const)("two nodes work without delay while the third is down (%s)", (engine) =>
   withNodes(
     async (cluster) => {
       const { clock } = cluster.runtime;
-      await Promise.all([cluster.start(1), cluster.start(2)]);
+      await cluster.startAll();
+      await cluster.leader();
+      cluster.crash(3);
       const { clerk } = cluster.connect();
       await clerk.put("k", "finds the leader");
       // The operations span several attempts to connect to the third node. One that waited for it would time out.

@@ -9,7 +9,7 @@ import { healthOf } from "../../../../server/monitoring/health.js";
 import { simulate } from "../../../../sim/index.js";
 import { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { SEED, storedSeed } from "../../../harness/runner/depth.js";
-import { kvOf } from "../../../harness/sim/node-story.js";
+import { beginWithout, kvOf } from "../../../harness/sim/node-story.js";
 
 const MINUTE_MS = 60_000;
 
@@ -19,7 +19,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     simulate({ seed, limitMs: 30 * MINUTE_MS }, async (runtime) => {
       const cluster = new NodeCluster(runtime, { settings: { engine, electionTimeout: 2000 } });
       const start = (id) => cluster.start(id, { preferredLeaders: lists[id - 1] });
-      await Promise.all([1, 2].map(start));
+      await beginWithout(cluster, 3, start);
       const client = cluster.connect();
       await client.clerk.put("k", "v");
       await start(3);

@@ -6,6 +6,7 @@
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
+import { beginWithMajority } from "../../../harness/old-founders.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
 
@@ -140,7 +141,7 @@ describe.each(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
       await pool.found(1, 2, 3);
       const nodes = pool.nodes(1, 2, 3);
       for (const id of [1, 2, 3]) pool.net.crash(id);
-      await Promise.all([2, 3].map((id) => pool.net.start(id, { nodes, dataDir: "/empty" })));
+      await beginWithMajority(pool.net, [2, 3], { nodes, dataDir: "/empty" });
       await pool.named(2, 3);
       await pool.net.start(1, { nodes });
       await pool.sleep(8000);

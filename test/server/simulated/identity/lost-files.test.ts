@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { Clerk } from "../../../../kvraft/index.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../../tools/sweep/nodes/index.js";
+import { beginWithMajority } from "../../../harness/old-founders.js";
 import { byDepth } from "../../../harness/runner/depth.js";
 import { kvOf, listener, withNodes, writeFile } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
@@ -18,7 +19,7 @@ test("with two diverged histories, each refused node can adopt the other history
     await new Pool(cluster).named(1, 2, 3);
     for (const id of cluster.ids) cluster.crash(id);
     for (const id of [1, 2]) cluster.machine(id).disk.lose(`/data/node-${id}`);
-    await Promise.all([1, 2].map((id) => cluster.start(id)));
+    await beginWithMajority(cluster, [1, 2]);
     const { clerk } = cluster.connect();
     await clerk.put("k", "new");
     await new Pool(cluster).named(1, 2);

@@ -62,10 +62,11 @@ test("a node that loses power at any moment of its first start can restart and j
         void cluster.start(1).catch(() => {});
         await Promise.all([2, 3].map((id) => cluster.start(id)));
         const { clerk } = cluster.connect();
-        await clerk.put("k", "v");
-        await cluster.runtime.clock.sleep(2000);
-        if (machine.isOn) return;
-        await cluster.start(1);
+        // The cluster may need node 1 to begin.
+        const write = clerk.put("k", "v");
+        await cluster.runtime.clock.sleep(4000);
+        if (!machine.isOn) await cluster.start(1);
+        await write;
         await cluster.until(() => kvOf(cluster, 1).store!.revision === 1);
         expect(cluster.failures).toEqual([]);
       },

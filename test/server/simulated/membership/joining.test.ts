@@ -11,6 +11,7 @@ import { Peers } from "../../../../server/peers/peers.js";
 import { JOINING_SERVICE } from "../../../../server/protocol/standing.js";
 import { CLUSTER_VERSION } from "../../../../service/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
+import { beginWithMajority } from "../../../harness/old-founders.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 import { story, untilRemoved } from "./join-story.js";
 
@@ -273,7 +274,8 @@ test(
 test("a founder that first starts after the members have changed takes its place", () =>
   withNodes(
     async (cluster) => {
-      await Promise.all([cluster.start(1), cluster.start(2), cluster.join(4)]);
+      await beginWithMajority(cluster, [1, 2]);
+      await cluster.join(4);
       const { clerk, members } = cluster.connect();
       await clerk.put("k", "a");
       await cluster.until(() => cluster.node(1).status().clusterVersion === CLUSTER_VERSION);

@@ -2,11 +2,12 @@
 
 import { describe, expect, test } from "vitest";
 
+import { beginWithMajority } from "../../../harness/old-founders.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
 
 const story = (tell: (pool: Pool) => Promise<void>) => () =>
-  withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 3, settings: { measure: true } });
+  withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 3, settings: { measure: true, isManaged: false } });
 
 /** Node 1 begins a cluster, to which nodes 2 and 3 are added. */
 async function grow(pool: Pool): Promise<string> {
@@ -69,7 +70,8 @@ test(
     await pool.join(3, 1);
     const { warnings } = await members.add(pool.net.addressOf(3));
     expect(warnings).toEqual(warningsWith(`--join --nodes ${nodes},3=${pool.at(3)}`));
-    await pool.prepareGrowth(1, 2);
+    pool.net.crash(1);
+    await pool.net.start(1, { join: true, nodes });
     expect(await gaugeOf(pool, 1)).toBe("0");
   }),
 );
@@ -144,7 +146,7 @@ describe.each([false, true])("two clusters claim one node (the wrong way is take
       await pool.found(1);
       await pool.connect(1).clerk.put("k", "v");
       const settings = await stopAll(pool);
-      await Promise.all([2, 3].map((id) => pool.net.start(id, settings)));
+      await beginWithMajority(pool.net, [2, 3], settings);
       expect(await pool.connect(2).clerk.get("k")).toBe("");
       await pool.net.start(1, { ...settings, replaceLostData: isWrongFirst });
       await expectBothCases(pool);
@@ -186,7 +188,7 @@ describe("a single node that began from a restore, and whose nodes setting lists
       await pool.connect(1).clerk.put("k", "v");
       const backup = await pool.backup(1);
       const settings = await stopAll(pool);
-      await Promise.all([2, 3].map((id) => pool.net.start(id, settings)));
+      await beginWithMajority(pool.net, [2, 3], settings);
       await pool.named(2, 3);
       await pool.restore(backup, [1], { dataDir }, () => settings.nodes);
       await expectBothCases(pool);

@@ -6,8 +6,10 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { findingsOf } from "../../../../server/monitoring/findings.js";
 import { checkReadiness } from "../../../../server/monitoring/readiness.js";
+import { Peers } from "../../../../server/peers/peers.js";
 import { SplitWatch } from "../../../../server/peers/split-watch.js";
 import { Diagnoser } from "../../../../tools/cli/cluster/status-report.js";
+import { beginWithMajority } from "../../../harness/old-founders.js";
 import { collect } from "../../../harness/sim/restores.js";
 import { restoreStory, type RestorableNodes } from "../../../harness/sim/sharded-backups.js";
 import { ALL_SHARDS, folderIn, SHARDS } from "../../../harness/sim/sharded-nodes.js";
@@ -50,7 +52,10 @@ async function loseAndRestore(nodes: RestorableNodes, ids: readonly number[]): P
   await client.clerk.put("stock", "restored");
 }
 
+/** Starts old nodes that do not give way to the restored ones, as if they had not reached those at their start. */
 async function bootOld(nodes: RestorableNodes, ids: readonly number[]): Promise<void> {
+  const probe = vi.spyOn(Peers.prototype, "probeRefusing").mockResolvedValue([]);
+  onTestFinished(() => probe.mockRestore());
   await nodes.start(ids, { nodes: OLD.map((id) => nodes.machines.addressOf(id)) });
   await nodes.sleep(20_000);
 }
@@ -63,24 +68,22 @@ const logged = ({ log }: RestorableNodes): string[] => log.filter((line) => line
 
 describe("the lost majority returns", () => {
   test(
-    "each client warns once, and chooses its side as before",
+    "each client that has a side warns once",
     restoreStory(async (nodes) => {
       await loseAndRestore(nodes, [1]);
       const running = connect(nodes, OLD);
       await running.client.clerk.get("stock");
       await bootOld(nodes, [2, 3]);
-      const fresh = connect(nodes, OLD);
       const oneSided = connect(nodes, [2, 3]);
-      const all = [running, fresh, oneSided];
+      const all = [running, oneSided];
       const values = await Promise.all(all.map(({ client }) => client.clerk.get("stock")));
-      expect(values).toEqual(["restored", "old", "old"]);
+      expect(values).toEqual(["restored", "old"]);
       expect(oneSided.warnings).toEqual([expect.stringContaining(sides(nodes, [1], [2, 3]))]);
 
       await nodes.stop(2);
       await bootOld(nodes, [2]);
-      expect(all.map(({ warnings }) => warnings.length)).toEqual([1, 1, 1]);
-      expect(fresh.warnings[0]).toContain(sides(nodes, [1], [2, 3]));
-      expect(fresh.warnings[0]).toMatch(/delete nothing.*"Old nodes have returned"/);
+      expect(all.map(({ warnings }) => warnings.length)).toEqual([1, 1]);
+      expect(oneSided.warnings[0]).toMatch(/delete nothing.*"Old nodes have returned"/);
       expect(running.warnings[0]).toContain(`This client uses the side of ${nodes.addresses([1]).join(",")}.`);
     }),
   );
@@ -106,7 +109,6 @@ describe("the lost majority returns", () => {
   );
 
   test.for([
-    { returned: [2, 3], asked: OLD },
     { returned: [2, 3], asked: [2] },
     { returned: [2, 3], asked: [1] },
     { returned: [2], asked: [2] },
@@ -129,10 +131,8 @@ describe("the lost majority returns", () => {
     restoreStory(async (nodes) => {
       await loseAndRestore(nodes, [4]);
       await bootOld(nodes, [2, 3]);
-      const { client, warnings } = connect(nodes, [2, 3, 4]);
-      const { findings } = await diagnosisOf(nodes, client);
-      expect(findings[0].text).toContain(sides(nodes, [4], [2, 3]));
-      expect([reporters(nodes), warnings.length]).toEqual([[], 1]);
+      await expect(nodes.connect([2, 3, 4]).status()).rejects.toThrow(sides(nodes, [4], [2, 3]));
+      expect(reporters(nodes)).toEqual([]);
     }),
   );
 
@@ -285,7 +285,7 @@ describe("there is no alarm", () => {
     "if empty nodes have begun a cluster beside a restored one",
     restoreStory(async (nodes) => {
       const backup = await startOld(nodes);
-      await nodes.start([5, 6], { nodes: [4, 5, 6].map((id) => nodes.machines.addressOf(id)) });
+      await beginWithMajority(nodes.machines, [5, 6], { nodes: [4, 5, 6].map((id) => nodes.machines.addressOf(id)) });
       await nodes.sleep(5000);
       await (await nodes.restore(backup, { map: [4] })).startAll();
       await expectSilence(nodes, connect(nodes, [4]));

@@ -12,7 +12,7 @@ import { CLUSTER_VERSION } from "../../../../service/versions.js";
 import { describeStep, ShardKind } from "../../../../shards/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { corruptItem } from "../../../harness/corrupt-item.js";
-import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
+import { beginWithout, kvOf, withNodes } from "../../../harness/sim/node-story.js";
 import { fillUp, limit, putUntilRefused, untilAll, VALUE } from "../filling.js";
 
 const DIRECTORY = "/data/node-1/kv";
@@ -201,8 +201,7 @@ test("a file that may be the last copy outlasts a full disk, and the status name
 test("a snapshot that was sent to a follower frees its space once it is superseded", () =>
   withNodes(async (net) => {
     limit(net);
-    await net.startAll();
-    net.crash(3);
+    await beginWithout(net, 3);
     const client = net.connect();
     for (let i = 0; i < 2; i++) await putAll(client.clerk);
     await net.node(1).snapshot("kv");
