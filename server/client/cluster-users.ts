@@ -271,7 +271,7 @@ export class ClusterUsers {
   async #isCertificateEnough(): Promise<boolean> {
     // A cluster that has users and no secret has TLS.
     const { secret, statuses } = this.#cluster;
-    return secret === undefined || (await statuses()).some(({ etcd }) => etcd && "isCertificateEnough" in etcd);
+    return secret === undefined || (await statuses()).some(({ etcd }) => etcd?.isCertificateEnough === true);
   }
 
   /**

@@ -22,6 +22,7 @@ import {
 } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { KnownPeer } from "../protocol/admin.js";
+import type { CredentialKind } from "../config/credential-kinds.js";
 import type { StoredState } from "./member-state.js";
 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
@@ -76,6 +77,8 @@ export interface Content extends StoredState {
   readonly successor?: string | undefined;
   /** The floor of the latest restore that this node has seen while its own cluster had a leader. */
   readonly outlivedFloor?: number;
+  /** The kinds of credentials with which the node has last opened its ports; see ../assembly/past-credentials.ts. */
+  readonly credentials?: readonly CredentialKind[];
   /** Releases before 0.13.0 keep this field, but neither read nor update it. */
   readonly etcdUrls?: EtcdUrls;
 }

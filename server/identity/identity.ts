@@ -17,6 +17,7 @@ import { CLUSTER_VERSION, supports } from "../../service/internal.js";
 import { joinPath, type ClosedEnd, type LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
+import type { CredentialKind } from "../config/credential-kinds.js";
 import { ConfigError } from "../config/error.js";
 import type { KnownPeer } from "../protocol/admin.js";
 import { firstState, nextState, takesPart, withState, type MemberEvent, type MemberState } from "./member-state.js";
@@ -307,6 +308,16 @@ export class Identity {
   /** @internal @throws as `advance` */
   recordOutlived(outlivedFloor: number): Promise<void> {
     return this.#enqueue(() => this.#update({ ...this.#content, outlivedFloor }));
+  }
+
+  /** @internal See `Content.credentials`. */
+  get credentials(): readonly CredentialKind[] {
+    return this.#content.credentials ?? [];
+  }
+
+  /** @internal @throws as `advance` */
+  recordCredentials(credentials: readonly CredentialKind[]): Promise<void> {
+    return this.#enqueue(() => this.#update({ ...this.#content, credentials }));
   }
 
   /** @internal */

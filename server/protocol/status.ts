@@ -160,6 +160,8 @@ export interface EtcdStatus {
   readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
   /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */
   readonly peerUrls: Readonly<Record<number, string>>;
+  /** Present if the port admits a caller by its certificate alone. */
+  readonly isCertificateEnough?: boolean;
 }
 
 /**
