@@ -124,7 +124,7 @@ export class Connection implements DialOwner {
     return this.#unsentBytes + (this.#channel?.queuedBytes ?? 0);
   }
 
-  /** The round-trip time of a ping, or 0 if it is unknown. */
+  /** The estimated round-trip time, or 0 before the handshake has ended. */
   get roundTripMs(): number {
     return this.#channel?.roundTripMs ?? 0;
   }

@@ -98,6 +98,7 @@ interface AwaitingWelcome {
   readonly called: CalledNode;
   /** The handshake bytes that both sides sign or HMAC. */
   readonly signedBytes: Uint8Array;
+  readonly sentAtMs: number;
 }
 
 /** The handshake has succeeded, and frames go to the owner. */
@@ -349,7 +350,7 @@ export class Dial implements ChannelOwner {
     if (refusal !== null) throw refusal;
 
     const signedBytes = transcript(helloBytes, body);
-    this.#stage = { name: "awaitingWelcome", channel, called, signedBytes };
+    this.#stage = { name: "awaitingWelcome", channel, called, signedBytes, sentAtMs: this.#target.runtime.clock.now() };
     channel.send(FrameKind.proof, 0, null, credential.prove("caller", signedBytes));
   }
 
@@ -369,7 +370,7 @@ export class Dial implements ChannelOwner {
     return identityRefusal(called.clusterIdentity, own, addressText({ host, port }));
   }
 
-  #onWelcome({ channel, called, signedBytes }: AwaitingWelcome, body: Buffer): void {
+  #onWelcome({ channel, called, signedBytes, sentAtMs }: AwaitingWelcome, body: Buffer): void {
     const { limits, runtime } = this.#target;
     const credential = this.#credential;
     const welcome = decodeWelcome(body);
@@ -386,6 +387,8 @@ export class Dial implements ChannelOwner {
     // Infinity turns backpressure off: a caller keeps reading replies, however much it has queued for sending.
     channel.acceptFrames(limits.maxFrameBytes, Infinity);
     // Start the keep-alive. It pings at least three times within the server's idle timeout.
+    // The first ping may already meet a flood, so the estimate begins with the handshake's last round trip.
+    channel.roundTripMs = this.#target.runtime.clock.now() - sentAtMs;
     channel.watch(limits.idleMs, Math.min(limits.pingMs, welcome.idleMs / 3));
     this.#owner.onReady(channel, welcome, called);
   }

@@ -72,7 +72,7 @@ export interface EndState {
   readonly error: Error | null;
   /** The id and advertised address of the node that last completed a handshake. */
   readonly node: { readonly nodeId: string; readonly advertised: string } | null;
-  /** The round-trip time of a ping, or 0 if it is not known yet. */
+  /** The estimated round-trip time, or 0 if there is no connection. */
   readonly roundTripMs: number;
   /** The time that the last ping has taken. */
   readonly lastPingMs?: number;

@@ -102,6 +102,17 @@ function connectRaw(client: Process, server: Process): { socket: Socket; accepte
 }
 
 describe("the transport over simulated TCP", () => {
+  test("a late first ping does not inflate the round-trip time", () =>
+    story(async (world, end) => {
+      const idle = await world.timed(() => end.call("Test.Echo", 0));
+      world.cut();
+      await world.sleep(1300);
+      world.heal();
+      while (end.state().lastPingMs === 0) await world.sleep(10);
+      expect(end.state().lastPingMs).toBeGreaterThan(100);
+      expect(end.state().roundTripMs).toBeLessThan(idle.ms + 10);
+    }));
+
   test("replies to calls of any size, deterministically for a seed", { tags: "slow" }, async () => {
     const tell: Tell = async (_, end) => {
       expect(await end.call("Test.Echo", { a: 1 })).toEqual({ args: { a: 1 } });
