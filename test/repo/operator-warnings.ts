@@ -33,6 +33,7 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
   },
   "server/assembly/etcd-port.ts": { "until that setting is removed": "The port refuses reads and writes meanwhile." },
   "server/assembly/gone-files.ts": { "the files are back": "The node has checked that they are its own, unchanged." },
+  "server/assembly/past-credentials.ts": { "the disk is full": "The node must start, so that keys can be deleted." },
   "server/audit/audit-log.ts": { "denied:": REFUSED },
   "server/client/split-warning.ts": { "{}, message": PASSES_ON },
   "server/config/credential-files.ts": { "keeping the old one": "The old credentials admit no new party." },

@@ -75,11 +75,12 @@ describe("a numeric certificate that is no node's gets no keys, backups or opera
 
   test("through a node that waits to be added, until a member's certificate adds it", async () => {
     const id = Number(STAFF);
-    const { at, start } = await machines([1, id]);
+    const { at, start } = await machines([1, 2, id]);
     const alone = await start(1, [1]);
     await alone.clerk.put("payroll", "5000");
     await alone.close();
-    await start(1, [1, id], { join: true });
+    // An id in the nodes setting would be known.
+    await start(1, [1, 2], { join: true });
     const { logger, linesWith } = recorder();
     const files = new PemFiles(authority.issue(STAFF));
     const joiner = await start(id, [1, id], { join: true, logger, tls: files.setting });
