@@ -218,6 +218,14 @@ describe("a slow link", () => {
       expect(ms).toBeLessThan((2.05 * large.length) / 17);
     }));
 
+  test("of 16 KB/s carries a large request, although the headers of its packets take a share", () =>
+    story(async (world) => {
+      const end = await thinnest(world);
+      world.speed = (16 * 1448) / 1514;
+      const large = "x".repeat(1_000_000);
+      expect(await end.call("Test.Echo", large)).toEqual({ args: large });
+    }));
+
   test("does not delay giving up on a server that falls silent during a large request", () =>
     story(async (world) => {
       const end = await thinnest(world);

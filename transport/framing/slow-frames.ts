@@ -1,5 +1,10 @@
 import { MIN_BYTES_PER_MS } from "../../runtime/index.js";
 
+/**
+ * The minimum rate is below that of the thinnest link, because a frame never gets a link's whole rate: the headers of
+ * TCP and TLS, pings and retransmissions take their share.
+ */
+const MIN_FRAME_BYTES_PER_MS = 0.75 * MIN_BYTES_PER_MS;
 /** The grace period before an incoming frame must meet the minimum average transfer rate. */
 const GRACE_MS = 5000;
 /**
@@ -29,10 +34,10 @@ export class SlowFrameDetector {
     }
     if (frame === 0) return false;
     const tookMs = nowMs - this.#begunMs;
-    if (tookMs >= GRACE_MS && bytes < tookMs * MIN_BYTES_PER_MS) return true;
+    if (tookMs >= GRACE_MS && bytes < tookMs * MIN_FRAME_BYTES_PER_MS) return true;
     const spanMs = nowMs - this.#spanMs;
     if (spanMs < SPAN_MS) return false;
-    const isStuck = bytes - this.#spanBytes < spanMs * MIN_BYTES_PER_MS;
+    const isStuck = bytes - this.#spanBytes < spanMs * MIN_FRAME_BYTES_PER_MS;
     this.#spanMs = nowMs;
     this.#spanBytes = bytes;
     return isStuck;
