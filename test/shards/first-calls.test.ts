@@ -1,10 +1,12 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { Clerks } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/index.js";
+import { Internal } from "../../runtime/index.js";
 import { ShardController } from "../../shards/index.js";
-import { createMap, firstConfig, joinGroups, makeMapClerk, makeRouter } from "../../shards/internal.js";
+import { createMap, firstConfig, GroupStore, joinGroups, makeMapClerk, makeRouter } from "../../shards/internal.js";
 import { shardStory } from "../harness/sim/shard-story.js";
+import { latch } from "./moves.js";
 
 describe("the first call of a clerk", () => {
   test(
@@ -56,6 +58,49 @@ describe("the first call of a clerk", () => {
       await controller.init(joinGroups(firstConfig(2), [{ name: "c", servers: ["c"] }]));
       await Promise.all([writing, controller.resume()]);
       expect(await clerk.get("acme/a")).toBe("1");
+    }),
+  );
+
+  test(
+    "is redirected by a leader that is still restoring the snapshot with the map",
+    shardStory(async (scene) => {
+      const { runtime } = scene;
+      const holder = scene.groups["b"]!;
+      const group = { name: "b", servers: ["b"] };
+      const endsOf = () => holder.clientEnds();
+      const options = { runtime, endsOf, map: makeMapClerk(endsOf(), { runtime }) };
+      await createMap(group, { runtime, endsOf }, {});
+      const controller = new ShardController(options);
+      await controller.init(joinGroups(firstConfig(1), [group]));
+      await controller.resume();
+      const newClerk = () => new Clerks(endsOf(), { runtime }, () => makeRouter(options)).make();
+
+      const restored = latch();
+      const { restore } = GroupStore.prototype;
+      const spy = vi.spyOn(GroupStore.prototype, "restore").mockImplementationOnce(async function (
+        this: GroupStore,
+        chunks,
+      ) {
+        const all = [...chunks];
+        this[Internal.beginRestore]();
+        await restored.promise;
+        await restore.call(this, all);
+      });
+      onTestFinished(() => spy.mockRestore());
+
+      // A follower misses some writes, gets a snapshot instead, and becomes the leader during its restore.
+      await runtime.clock.sleep(500);
+      const late = ((await holder.leader()) + 1) % 3;
+      holder.connect(late, false);
+      const writer = newClerk();
+      for (let i = 0; i < 10; i++) await writer.put("acme/a", "x".repeat(1000));
+      holder.connect(late, true);
+      while (!holder.node(late).isRestoring) await runtime.clock.sleep(10);
+      await runtime.clock.sleep(500);
+      await holder.node(await holder.leader()).raft.transferLeadership(late);
+
+      runtime.clock.setTimeout(restored.resolve, 500);
+      expect(await newClerk().get("acme/a")).toHaveLength(1000);
     }),
   );
 });
