@@ -117,6 +117,25 @@ describe("of a recorded run", () => {
     expect(chain.messages.size).toBe(5);
   });
 
+  describe("an operation's entry", () => {
+    const own = [OpKind.put, "x", "hello"];
+    const other = [OpKind.put, "y", "a; b"];
+    const batch = (session: number, firstSeq: number, ...slots: unknown[]) =>
+      [EntryKind.batch, session, "token", firstSeq, slots] as KvEntry;
+    const bundle = (...batches: KvEntry[]) => [EntryKind.bundle, batches] as KvEntry;
+
+    test.each([
+      ["is found if the session's next request shares it", batch(1, 1, own, other), true],
+      ["is found if the session's previous request shares it", batch(1, 0, other, own), true],
+      ["is found among the batches of other sessions", bundle(batch(2, 1, other), batch(1, 1, own, other)), true],
+      ["is not another session's with the same write", bundle(batch(11, 1, own), batch(1, 1, other)), false],
+      ["is not a later one with the same write", batch(1, 2, own), false],
+    ])("%s", (_, entry, isFound) => {
+      const run = new Run(smallRecord("hello", entry));
+      expect(chainOf(run, run.operations[0]!).links.some(({ stage }) => stage === "append")).toBe(isFound);
+    });
+  });
+
   test("the non-linearizable operation is found, with the operations that contradict it", () => {
     const event = (process: number, type: "invoke" | "ok", f: "put" | "get", time: number, value?: string | null) =>
       ({ process, type, f, key: "x", time, value }) as HistoryEvent;

@@ -26,10 +26,13 @@ export const EMPTY = { term: 0, votedFor: null, snapshot: null, entries: [] };
 
 const flat = (entry: Entry): unknown[] => [entry.term, entry.type, entry.data];
 
-/** S0 leads three servers in term 1; one client puts x, from 10 to 90 ms. `value` is what it puts. */
-export function smallRecord(value = "hello"): RunRecord {
+/**
+ * S0 leads three servers in term 1; one client puts x, from 10 to 90 ms. `value` is what it puts, and `logged` the
+ * entry that the leader appends for it.
+ */
+export function smallRecord(value = "hello", logged?: KvEntry): RunRecord {
   const recorder = new RunRecorder({ title: "A put", servers: 3, clients: 1 });
-  const command: KvEntry = [2, 1, "token", 1, [[1, "x", value]]];
+  const command: KvEntry = logged ?? [2, 1, "token", 1, [[1, "x", value]]];
   const entry = entryOf(1, command);
   const write = { snapshot: null, discardLog: false, firstIndex: 1, entries: [entry] };
   const lead = { role: "leader", term: 1, votedFor: 0, leader: 0, votes: [0, 1] } as const;

@@ -26,7 +26,7 @@ const MOST_DELIVERIES = 200;
 
 /**
  * Traces an operation through call, append, replication, commit, apply and reply. It finds the operation's log entry by
- * its text, which is the same as the request's.
+ * its text, which contains the request's commands.
  */
 export function chainOf(run: Run, operation: Operation): Chain {
   if (operation.type === "call") return new Tracer(run, operation).trace();
@@ -38,6 +38,27 @@ export function chainOf(run: Run, operation: Operation): Chain {
   }
   if (returned !== null) links.push({ event: returned, stage: "end", text: ends });
   return { links, messages: new Set() };
+}
+
+/** The commands of one session, as `describeRequest` prints them. `firstSeq` numbers the first of them. */
+interface Batch {
+  readonly commands: string;
+  readonly session: string;
+  readonly firstSeq: number;
+}
+
+function batchesIn(text: string): Batch[] {
+  const matches = text.matchAll(/(?<commands>.*?) · session (?<session>\d+) no\. (?<firstSeq>\d+)(?:; |$)/gsy);
+  return Array.from(matches, ([, commands = "", session = "", firstSeq]) => ({
+    commands,
+    session,
+    firstSeq: Number(firstSeq),
+  }));
+}
+
+function contains(batch: Batch, request: Batch): boolean {
+  const hasCommands = `; ${batch.commands}; `.includes(`; ${request.commands}; `);
+  return hasCommands && batch.session === request.session && batch.firstSeq <= request.firstSeq;
 }
 
 class Tracer {
@@ -173,9 +194,10 @@ class Tracer {
     }
   }
 
-  /** One entry can hold the requests of several clients, separated by semicolons. */
+  /** An entry can hold the batches of several sessions, and a batch can join several pipelined requests. */
   #holdsRequest(entryText: string): boolean {
-    return [...this.#texts].some((text) => `${entryText};`.includes(`${text};`));
+    const batches = batchesIn(entryText);
+    return [...this.#texts].flatMap(batchesIn).some((request) => batches.some((batch) => contains(batch, request)));
   }
 
   /** Whether a request's text includes this operation. One request can carry a batch of them. */
