@@ -91,7 +91,9 @@ function slowGroup<T extends GroupPlan>(random: Random, group: T, syncMs: number
       snapshotChunkBytes: 300,
     },
     storage: { ...group.storage, segmentBytes: Math.max(group.storage.segmentBytes, 8192) },
-    kv: { ...kv, maxSessions: 10_000 },
+    // A client replaces a session that has been idle for a third of `sessionIdleMs`. If that were less than a slow
+    // write takes, each write would need a second log entry.
+    kv: { ...kv, maxSessions: 10_000, sessionIdleMs: 3 * PROGRESS_STEPS * (syncMs + 4 * delayMs) },
   };
 }
 
