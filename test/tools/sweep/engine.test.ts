@@ -95,11 +95,18 @@ describe("sweep engine", () => {
 
   test("without one of its faults, a run is the same until that fault would have been injected", async () => {
     const plan = generatePlan(SEEDS.find((seed) => generatePlan(seed).faults.length > 8)!);
-    const left = plan.faults.at(-1)!;
+    // A crash always changes the run. A fault such as a delay may meet no message.
+    const left = {
+      kind: "crash",
+      servers: plan.core.servers,
+      power: false,
+      atMs: plan.chaosMs / 2,
+      forMs: 10,
+    } as const;
     const whole = recorder();
     const part = recorder();
-    await runPlan(plan, { observers: [whole] });
-    await runPlan({ ...plan, faults: plan.faults.slice(0, -1) }, { observers: [part] });
+    await runPlan({ ...plan, faults: [...plan.faults, left] }, { observers: [whole] });
+    await runPlan(plan, { observers: [part] });
     const isBefore = (line: string): boolean => Number(line.split(" ")[1]) < left.atMs;
     expect(part.events.filter(isBefore)).toEqual(whole.events.filter(isBefore));
     expect(part.events).not.toEqual(whole.events);
