@@ -5,6 +5,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import type { RestoredState } from "../../../kvraft/internal.js";
 import { Internal, runToEnd } from "../../../runtime/index.js";
 import { GroupStore, ShardKind, shardOf, type Slot } from "../../../shards/internal.js";
+import { Exports } from "../../../shards/server/exports.js";
 import { Arrival } from "../../../shards/server/transfer.js";
 import { Usage } from "../../../shards/server/usage.js";
 import { quietConditions } from "../../../sim/internal.js";
@@ -199,6 +200,28 @@ describe("the sharded sweep", () => {
     plantIn(ShardKind.drop, () => "done");
     const changes = [{ type: "move", atMs: 100, shard: 0, group: 2 }];
     await expectViolation("liveness", "g1 still holds shard 0", moving({ first: [1, 2], changes }));
+  });
+
+  test("finds a copy that starts over for ever, although a slow plan only demands progress", async () => {
+    const { read } = Exports.prototype;
+    vi.spyOn(Exports.prototype, "read").mockImplementation(function (this: Exports, slot, offset, maxBytes) {
+      if (offset > 0) this.delete(slot.store);
+      return read.call(this, slot, offset, maxBytes);
+    });
+    await expectViolation("liveness", "without progress", moving({}, { slow: { delayMs: 0, syncMs: [0] } }));
+  });
+
+  test("accepts a slow copy that outlasts the liveness bound, as long as it reaches new offsets", async () => {
+    const groups = [group, { ...group, slow: { delayMs: 0, syncMs: [400] } }];
+    const changes = [
+      { type: "join", atMs: 890, group: 2 },
+      { type: "leave", atMs: 890, group: 1 },
+    ];
+    const clients = [{ operations: [{ ...append("f/k", 0), value: "0.0;".padStart(800, "x") }] }];
+    const more = { slow: { delayMs: 0, syncMs: [0] }, clients, workers: [], watchers: [] };
+    const { violation, simulatedMs } = await runPlan(moving({ groups, changes }, more));
+    expect(violation).toBeNull();
+    expect(simulatedMs).toBeGreaterThan(2 * moving().limits.livenessMs);
   });
 
   test("refuses a plan that names an unknown group, or has whole nodes", () => {

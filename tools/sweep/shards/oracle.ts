@@ -45,6 +45,8 @@ export interface OracleContext extends ModelContext {
   note(text: string): void;
   /** Called when a step of a move has been committed. */
   onStep(step: Strike["at"], source: number, target: number): void;
+  /** Called when a move has got further than any earlier try of it. */
+  onProgress(): void;
   /** Whether the plan has damaged a part so far. */
   hasDamagedParts(): boolean;
 }
@@ -90,6 +92,8 @@ export class ShardOracle {
   readonly #executed = new Set<unknown>();
   /** "SHARD GROUP" for each group that has given a shard away. */
   readonly #formerOwners = new Set<string>();
+  /** For each moving shard, the furthest offset that any of its copies has reached. */
+  readonly #furthestOffsets = new Map<number, number>();
 
   constructor(shards: number, groups: number, context: OracleContext) {
     this.models = Array.from({ length: shards }, (_, shard) => new ShardModel(shard, context));
@@ -106,6 +110,11 @@ export class ShardOracle {
   setOff(group: number, isOff: boolean): void {
     this.#ledger(group).isOff = isOff;
     for (const shard of this.models.keys()) this.#checkOwner(shard);
+  }
+
+  /** Lets the next copy of each shard count as progress, because the faults may have interrupted the earlier ones. */
+  forgetCopies(): void {
+    this.#furthestOffsets.clear();
   }
 
   /**
@@ -233,8 +242,16 @@ export class ShardOracle {
     const wantsNextPart = result === end;
     if (wantsNextPart && epoch > FIRST_EPOCH) {
       if (slot?.state === "arriving") slot.parts++;
+      this.#onCopied(shard, end);
       this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "serving", "frozen"), group);
     }
+  }
+
+  /** Only a new offset is progress. Otherwise a copy that starts over for ever would never fail the liveness check. */
+  #onCopied(shard: number, offset: number): void {
+    if (offset <= (this.#furthestOffsets.get(shard) ?? 0)) return;
+    this.#furthestOffsets.set(shard, offset);
+    this.#context.onProgress();
   }
 
   /** Records the slots that a command has changed, and checks their shards. */
@@ -310,6 +327,8 @@ export class ShardOracle {
     const context = this.#context;
     const source = this.#groupWith(shard, epoch - 1, "frozen");
     context.mark("shardMoved");
+    context.onProgress();
+    this.#furthestOffsets.delete(shard);
     // At cluster version 2, the source freezes the shard before the copy begins, so the target skips "installed".
     if (before?.state !== "installed") context.mark("frozenFirst");
     if (this.#formerOwners.has(`${shard} ${group}`)) context.mark("movedBack");

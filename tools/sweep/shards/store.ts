@@ -87,10 +87,8 @@ export class ShardedStore {
       },
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
       hasDamagedParts: () => this.#bitFlipper.hasFlipped,
-      onStep: (step, source, target) => {
-        this.home.onProgress();
-        this.strike(step, source, target);
-      },
+      onStep: (step, source, target) => this.strike(step, source, target),
+      onProgress: () => this.home.onProgress(),
     });
   }
 
@@ -118,6 +116,7 @@ export class ShardedStore {
   /** Ends the chaos phase. Groups with limits restart without them, as an operator would do to unblock a move. */
   heal(): void {
     this.#isCalm = true;
+    this.oracle.forgetCopies();
     for (const { nemesis, sim } of this.groups) {
       nemesis.stop();
       if (sim.plan.kv.limits !== undefined) {
