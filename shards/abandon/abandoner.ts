@@ -250,7 +250,8 @@ export class Abandoner {
     const install = (offset: number, part: ExportPart): Promise<InstallResult> =>
       this.#links.submit(to, installCommand(destination, offset, part), this.#groupOptions);
 
-    const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });
+    const { clock } = this.#options.runtime;
+    const copy = new Copy({ shard, to: to.name, partBytes, clock, read: async (...range) => read(...range), install });
     return (await copy.finish()) === "installed";
   }
 }

@@ -1,11 +1,20 @@
 // The copy step of a shard's move. It reads the shard's export (its snapshot and later writes, as one byte stream) from
 // the owning group in parts, and installs each part at the target group.
+//
+// The parts begin small and grow while they arrive quickly, as in TCP's slow start. On a thin link, a part of the
+// largest size could outlast the transport's RPC timeout in every try.
 
+import type { Clock } from "../../runtime/index.js";
 import { extendChecksum, supports } from "../../service/internal.js";
 import { MoveBlockedError } from "../errors.js";
 import { Outcome, ShardKind, type ExportPart, type Install, type InstallResult, type Member } from "../protocol.js";
 
-/** A part below this fraction of the largest one shows that the copy has caught up with the writes. */
+/** The thinnest link carries a part of this size in two seconds. */
+const FIRST_PART_BYTES = 32 << 10;
+/** The size doubles after a full part that took less than the first time, and halves after one above the second. */
+const QUICK_PART_MS = 2000;
+const SLOW_PART_MS = 5000;
+/** A part below this fraction of the requested size shows that the copy has caught up with the writes. */
 const SMALL_PART = 1 / 4;
 /**
  * Under steady writes, the parts may never get that small. The copy then counts as caught up after this many parts that
@@ -18,8 +27,10 @@ export interface CopyEnds {
   /** The names of the shard and of the target, for errors. */
   readonly shard: number;
   readonly to: string;
+  /** The size of the largest part that both groups take. */
   readonly partBytes: number;
-  read(offset: number): Promise<ExportPart | Outcome>;
+  readonly clock: Clock;
+  read(offset: number, maxBytes: number): Promise<ExportPart | Outcome>;
   install(offset: number, part: ExportPart): Promise<InstallResult>;
 }
 
@@ -56,10 +67,20 @@ export function installCommand(destination: Destination, offset: number, part: E
   return [...command, checksumAfter, isLive];
 }
 
+/** A read in flight. A part that is shorter than `maxBytes` shows the present end of the export. */
+interface Reading {
+  readonly maxBytes: number;
+  readonly part: Promise<ExportPart | Outcome>;
+}
+
 export class Copy {
   /** The bytes that the target is known to have. */
   offset = 0;
+  /** Whether the target had more of the same export already, from an earlier copy. */
+  hasSkippedAhead = false;
   readonly #ends: CopyEnds;
+  /** The size of the next read, unless the groups take less. */
+  #nextBytes = FIRST_PART_BYTES;
   #source: string | undefined;
 
   constructor(ends: CopyEnds) {
@@ -68,11 +89,8 @@ export class Copy {
 
   /** Copies until the target has nearly all that a serving shard's export has so far. @throws MoveBlockedError */
   catchUp(): Promise<CopyResult> {
-    const { partBytes } = this.#ends;
     let shortParts = 0;
-    return this.#run(
-      ({ length }) => length < partBytes && (length <= SMALL_PART * partBytes || ++shortParts >= MAX_SHORT_PARTS),
-    );
+    return this.#run((fullness) => fullness < 1 && (fullness <= SMALL_PART || ++shortParts >= MAX_SHORT_PARTS));
   }
 
   /**
@@ -88,11 +106,14 @@ export class Copy {
     return this.#run(() => false);
   }
 
-  async #run(isEnough: (bytes: Uint8Array) => boolean): Promise<CopyResult> {
+  /** `isEnough` gets the size of each part as a fraction of the requested size. */
+  async #run(isEnough: (fullness: number) => boolean): Promise<CopyResult> {
     const ends = this.#ends;
-    let reading: Promise<ExportPart | Outcome> | undefined;
+    let readAhead: Reading | undefined;
     for (;;) {
-      const part = await (reading ?? ends.read(this.offset));
+      const beganAt = ends.clock.now();
+      const reading = readAhead ?? this.#read(this.offset);
+      const part = await reading.part;
       if (part === Outcome.damaged) throw this.#damaged("in its owner's memory");
       // After a change of leader at the source, the parts come from another export, which must not be mixed with this
       // one.
@@ -103,10 +124,11 @@ export class Copy {
         throw this.#damaged("on its way from the owner");
       }
       const end = this.offset + bytes.length;
-      const stops = !isLast && isEnough(bytes);
+      const isFull = bytes.length === reading.maxBytes;
+      const stops = !isLast && isEnough(bytes.length / reading.maxBytes);
       // The source encodes the next part while the target installs this one.
-      reading = stops || isLast || bytes.length < ends.partBytes ? undefined : ends.read(end);
-      reading?.catch(() => {});
+      readAhead = stops || isLast || !isFull ? undefined : this.#read(end);
+      readAhead?.part.catch(() => {});
       // A numeric result is the offset of the next part that the target needs.
       const result = bytes.length === 0 && !isLast ? end : await ends.install(this.offset, part);
       if (result === Outcome.superseded) return "interrupted";
@@ -114,12 +136,25 @@ export class Copy {
       if (typeof result === "string" && result !== Outcome.done) {
         throw new MoveBlockedError(`group ${ends.to} has refused shard ${ends.shard}: ${result}`);
       }
+      if (isFull) this.#resize(bytes.length, ends.clock.now() - beganAt);
+
       // An earlier mover may have got further with the same export.
-      if (result !== end) reading = undefined;
+      if (result !== end) readAhead = undefined;
       this.offset = result === Outcome.done ? end : result;
+      if (this.offset > end) this.hasSkippedAhead = true;
       if (result === Outcome.done) return "installed";
       if (stops) return "caughtUp";
     }
+  }
+
+  #read(offset: number): Reading {
+    const maxBytes = Math.min(this.#nextBytes, this.#ends.partBytes);
+    return { maxBytes, part: this.#ends.read(offset, maxBytes) };
+  }
+
+  #resize(bytes: number, tookMs: number): void {
+    if (tookMs < QUICK_PART_MS) this.#nextBytes = 2 * bytes;
+    if (tookMs > SLOW_PART_MS) this.#nextBytes = Math.max(Math.floor(bytes / 2), FIRST_PART_BYTES);
   }
 
   #damaged(where: string): DamagedCopyError {

@@ -10,17 +10,18 @@
 // A live move needs cluster version 3 in the map, the owner and the target. Otherwise the move *freezes first*, and
 // then copies. Such a move cannot be cancelled, so everything that could make it fail is checked before it is recorded.
 
-import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
+import { ignoreExpected, KvraftError, MIN_BYTES_PER_MS, type CallOptions, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { lostGroupAdvice, MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
-import { Outcome, ShardKind } from "../protocol.js";
+import { InstallAt, Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
+import { MAX_IDLE_MS } from "../server/exports.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
 import { countedBy } from "../sizes.js";
 import { hasLimits, reserve, type Reservations } from "./capacity.js";
-import { Copy, installCommand, type CopyResult } from "./copy.js";
+import { Copy, installCommand, type CopyEnds, type CopyResult } from "./copy.js";
 import type { Groups } from "./groups.js";
 
 /** A step that a mover has completed, or the reason why a move makes no progress. */
@@ -67,6 +68,18 @@ const MAX_FROZEN_TIMEOUT_MS = 20_000;
 const REPLY_TIME_FACTOR = 3;
 const REPLY_TIME_DECAY = 0.8;
 
+/**
+ * A part may cross this many thin links in turn: to a node that forwards it, to the target's leader, and to its
+ * followers.
+ */
+const MAX_HOPS = 3;
+/** The thinnest link carries a part up to this size well within the timeouts above. */
+const SMALL_PART_BYTES = 4 << 10;
+/** While a larger part is in flight, the mover probes the target at this interval, to tell slow from dead. */
+const PROBE_MS = 250;
+/** The interval of the keep-alives for the owner's export. It leaves room for several slow or lost ones. */
+const KEEP_ALIVE_MS = MAX_IDLE_MS / 6;
+
 const RETRY_MS = 250;
 const MAX_RETRY_MS = 5000;
 const DISPUTE_RETRY_MS = 1000;
@@ -91,6 +104,8 @@ function pauseAfterDisputes(count: number): number {
  */
 class Cancellation extends Error {}
 
+type Send<T> = (limits: CallOptions) => Promise<T>;
+
 export function describeSilence({ name, servers }: ShardGroup): string {
   return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes; ${lostGroupAdvice(name)}`;
 }
@@ -104,7 +119,7 @@ const hasLiveMoves = ({ clusterVersion = 0 }: GroupReport): boolean => supports(
 
 export class Move {
   /** The requests to groups that have no reply yet. */
-  readonly #requests = new Set<{ readonly group: ShardGroup; wasSeen: boolean }>();
+  readonly #requests = new Set<{ readonly group: ShardGroup; readonly dueAtMs: number; wasSeen: boolean }>();
   readonly #context: MoveContext;
   readonly #state: ShardMapState;
   readonly #placement: Placement;
@@ -197,7 +212,8 @@ export class Move {
 
     let bytes: number | null;
     try {
-      bytes = await this.#copyLive(ownerReport, target);
+      const copying = this.#copyLive(ownerReport, target);
+      bytes = await this.#repeatDuring(copying, KEEP_ALIVE_MS, (signal) => this.#keepExportAlive(signal));
     } catch (error) {
       if (!(error instanceof Cancellation || error instanceof MoveBlockedError)) throw error;
       await this.#cancel(error.message);
@@ -240,8 +256,7 @@ export class Move {
       // An earlier try has frozen the shard, so only continuing that try's copy is quick enough. Send one part. If the
       // target can continue, it answers with its own offset, and `copy.offset` skips beyond that part.
       result = await copy.step();
-      const hasSkippedAhead = copy.offset > partBytes;
-      if (result === "caughtUp" && !hasSkippedAhead) result = "interrupted";
+      if (result === "caughtUp" && !copy.hasSkippedAhead) result = "interrupted";
     } else {
       result = await copy.catchUp();
 
@@ -269,7 +284,20 @@ export class Move {
     // The copy was interrupted, for example because the owner's new leader lacks the old leader's byte stream. The
     // shard's data is intact. But starting over on a frozen shard would make the pause as long as the whole copy.
     if (this.#isFrozen) throw new Cancellation(`group ${owner.name} has lost its copy, as after a change of leader`);
+    const cause = `as after a change of leader in group ${owner.name}`;
+    this.emit("blocked", { problem: `the copy was interrupted after ${copy.offset} bytes, ${cause}, and starts over` });
     return null;
+  }
+
+  /** Reads one byte, because the owner gives up an export that is not read. The copy's own reads report any error. */
+  async #keepExportAlive(signal: AbortSignal): Promise<void> {
+    const { shard, epoch } = this.#placement;
+    const owner = this.#placement.owner as ShardGroup;
+    // A read at offset 0 would start a new export.
+    const offset = 1;
+    const maxBytes = 1;
+    const query = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
+    await this.#context.groups.query(owner, query, { signal }).catch(ignoreExpected);
   }
 
   /** Makes the target of a published move serve, and then points the clients to it. */
@@ -301,33 +329,80 @@ export class Move {
   }
 
   #targetReportOrCancel(): Promise<GroupReport> {
-    return this.#askTargetOrCancel((limits) => this.#context.groups.report(this.#to, limits));
+    return this.#track(
+      this.#to,
+      this.#askTargetOrCancel((limits) => this.#context.groups.report(this.#to, limits)),
+    );
+  }
+
+  /**
+   * Sends a part of a live move. A large part also gets the time that the thinnest links need for it, but only while
+   * the target answers probes. So a dead target does not keep a shard frozen for that time.
+   */
+  #installOrCancel(send: Send<InstallResult>, bytes: number): Promise<InstallResult> {
+    if (bytes <= SMALL_PART_BYTES) return this.#track(this.#to, this.#askTargetOrCancel(send));
+
+    const installing = this.#askTargetOrCancel(send, (MAX_HOPS * bytes) / MIN_BYTES_PER_MS);
+    return this.#repeatDuring(installing, PROBE_MS, (signal) => {
+      const report = this.#context.groups.report(this.#to, { signal, timeoutMs: this.#targetTimeoutMs() });
+      return this.#track(this.#to, this.#cancelOnError(report));
+    });
   }
 
   /** Sends a request to the target of a live move. @throws Cancellation if it fails, or has no reply in time. */
-  async #askTargetOrCancel<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
-    const factor = 2 ** (this.#context.cancellations.get(this.shard) ?? 0);
+  async #askTargetOrCancel<T>(send: Send<T>, transferMs = 0): Promise<T> {
     const { clock, replyTimes } = this.#context;
+    const timeoutMs = this.#targetTimeoutMs() + transferMs;
+    const sentAt = clock.now();
+    const reply = await this.#cancelOnError(send({ ...this.#options, timeoutMs }));
+    // Reads are quick on a slow disk too, so the estimate falls only gradually.
+    replyTimes.set(
+      this.#to.name,
+      Math.max(clock.now() - sentAt, (replyTimes.get(this.#to.name) ?? 0) * REPLY_TIME_DECAY),
+    );
+    return reply;
+  }
+
+  #targetTimeoutMs(): number {
+    const { cancellations, replyTimes } = this.#context;
+    const factor = 2 ** (cancellations.get(this.shard) ?? 0);
     const usualMs = this.#isFrozen
       ? Math.min(factor * FROZEN_TIMEOUT_MS, MAX_FROZEN_TIMEOUT_MS)
       : factor * SERVING_TIMEOUT_MS;
     const slowMs = REPLY_TIME_FACTOR * (replyTimes.get(this.#to.name) ?? 0);
-    const timeoutMs = Math.min(Math.max(usualMs, slowMs), MAX_TIMEOUT_MS);
+    return Math.min(Math.max(usualMs, slowMs), MAX_TIMEOUT_MS);
+  }
 
-    const sentAt = clock.now();
+  async #cancelOnError<T>(targetReply: Promise<T>): Promise<T> {
     try {
-      const reply = await this.#track(this.#to, send({ ...this.#options, timeoutMs }));
-      // Reads are quick on a slow disk too, so the estimate falls only gradually.
-      replyTimes.set(
-        this.#to.name,
-        Math.max(clock.now() - sentAt, (replyTimes.get(this.#to.name) ?? 0) * REPLY_TIME_DECAY),
-      );
-      return reply;
+      return await targetReply;
     } catch (cause) {
       if (!(cause instanceof KvraftError) || this.#options.signal?.aborted === true) throw cause;
       throw cause.code === "TIMEOUT"
         ? new Cancellation(describeSilence(this.#to))
         : new Cancellation(cause.message, { cause });
+    }
+  }
+
+  /**
+   * Waits for `work`, and meanwhile runs `action` after each pause of `intervalMs`. An error of either ends the wait.
+   */
+  async #repeatDuring<T>(
+    work: Promise<T>,
+    intervalMs: number,
+    action: (signal: AbortSignal) => Promise<unknown>,
+  ): Promise<T> {
+    const stop = new AbortController();
+    const repeat = async (): Promise<never> => {
+      for (;;) {
+        await this.#context.clock.sleep(intervalMs, stop.signal);
+        await action(stop.signal);
+      }
+    };
+    try {
+      return await Promise.race([work, repeat()]);
+    } finally {
+      stop.abort();
     }
   }
 
@@ -389,10 +464,13 @@ export class Move {
 
     const install = (offset: number, part: ExportPart): Promise<InstallResult> => {
       const command = installCommand(destination, offset, part);
-      const send = (limits: CallOptions): Promise<InstallResult> => this.#context.groups.submit(to, command, limits);
-      return isLive ? this.#askTargetOrCancel(send) : this.#track(to, send(this.#options));
+      const send: Send<InstallResult> = (limits) => this.#context.groups.submit(to, command, limits);
+      return isLive
+        ? this.#installOrCancel(send, command[InstallAt.bytes].length)
+        : this.#track(to, send(this.#options));
     };
-    return new Copy({ shard, to: to.name, partBytes, read: (offset) => this.#read(offset, partBytes), install });
+    const read: CopyEnds["read"] = (offset, maxBytes) => this.#read(offset, maxBytes);
+    return new Copy({ shard, to: to.name, partBytes, clock: this.#context.clock, read, install });
   }
 
   async #read(offset: number, maxBytes: number): Promise<ExportPart | Outcome> {
@@ -402,7 +480,8 @@ export class Move {
     const request = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
     // A group below cluster version 4 takes no `needsVote` field.
     const query = this.#needsVote ? ([...request, this.#needsVote] as const) : request;
-    const part = await this.#track(owner, groups.query<ExportPart | Outcome>(owner, query, this.#options));
+    const reply = groups.query<ExportPart | Outcome>(owner, query, this.#options);
+    const part = await this.#track(owner, reply, maxBytes / MIN_BYTES_PER_MS);
     if (part === Outcome.unconfirmed) {
       throw new Cancellation(
         `no majority of group ${owner.name} has confirmed the copy of shard ${shard}; start all its nodes`,
@@ -418,9 +497,12 @@ export class Move {
     return [this.#state.store.id, name];
   }
 
-  /** Notes which group a request waits for, so that a stalled move can name it. */
-  async #track<T>(group: ShardGroup, reply: Promise<T>): Promise<T> {
-    const request = { group, wasSeen: false };
+  /**
+   * Notes which group a request waits for, so that a stalled move can name it. A thin link may need `transferMs` for
+   * the reply, so the wait counts only after that.
+   */
+  async #track<T>(group: ShardGroup, reply: Promise<T>, transferMs = 0): Promise<T> {
+    const request = { group, dueAtMs: this.#context.clock.now() + transferMs, wasSeen: false };
     this.#requests.add(request);
     try {
       return await reply;
@@ -430,12 +512,13 @@ export class Move {
   }
 
   /**
-   * The mover calls this at intervals. It marks the pending requests as seen, and returns the group of one that the
+   * The mover calls this at intervals. It marks the overdue requests as seen, and returns the group of one that the
    * previous call has seen too, if there is one.
    */
   checkForSilentGroup(): ShardGroup | undefined {
     const silent = [...this.#requests].find(({ wasSeen }) => wasSeen);
-    for (const request of this.#requests) request.wasSeen = true;
+    const nowMs = this.#context.clock.now();
+    for (const request of this.#requests) request.wasSeen = nowMs >= request.dueAtMs;
     return silent?.group;
   }
 }

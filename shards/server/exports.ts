@@ -3,10 +3,10 @@
 //
 // An export is no part of the replicated state: only the leader has it, and the next leader starts another. While its
 // shard serves, writers earn one byte for every two that the mover reads, so the copy catches up. Beyond that credit
-// they are in debt, and each request is delayed in proportion to the debt and to its own size. The delay grows until
-// the writers are slow enough.
+// they are in debt, and each request is delayed in proportion to the debt and to its own size. A delay cannot slow
+// enough writers down to the speed of a thin link, so beyond a limit on the debt, requests wait until it has fallen.
 
-import { encodeIntoSharedBuffer, type Runtime } from "../../runtime/index.js";
+import { encodeIntoSharedBuffer, poll, type Runtime } from "../../runtime/index.js";
 import { randomToken, type Frozen, type ReadableState } from "../../service/internal.js";
 import type { KvStore, WriteContext, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
@@ -23,11 +23,13 @@ const UNIT_PARTS = 4;
 const DELAY_MS = 100;
 /** A smaller request counts as this size, or a writer of small values would hardly be delayed. */
 const MIN_REQUEST_UNITS = 1 / 256;
-/** A client that waited longer would look for another leader. */
+/** A longer delay would make a client look for another leader. */
 const MAX_DELAY_MS = 500;
-/** An export of a serving shard is given up at this debt, or after this time without a read. That bounds its memory. */
-const MAX_DEBT_UNITS = 128;
-const MAX_IDLE_MS = 30_000;
+/** Above this debt, requests are held. That bounds the export's memory, and the time that the copy takes. */
+const MAX_DEBT_UNITS = 8;
+const HOLD_POLL_MS = 100;
+/** An export of a serving shard is given up after this time without a read, because its mover has died. */
+export const MAX_IDLE_MS = 30_000;
 
 interface Running {
   readonly stream: Export;
@@ -91,18 +93,35 @@ export class Exports {
 
   /** Appends a write that has just been applied to the export of its store, if there is one. */
   onWrite(store: KvStore, op: WriteOp, context: WriteContext): void {
-    const running = this.#running.get(store);
-    if (running === undefined) return;
-    running.stream.add(store, op, context);
-    const isIdle = this.#runtime.clock.now() - running.readAtMs > MAX_IDLE_MS;
-    if (isIdle || this.#debtOf(store) > MAX_DEBT_UNITS) this.delete(store);
+    this.#deleteIfIdle(store);
+    this.#running.get(store)?.stream.add(store, op, context);
   }
 
   /**
-   * Returns the milliseconds for which a request must wait. `storeOf` returns the store that one of its commands
-   * writes.
+   * Returns a promise if a request must wait before it is proposed. `storeOf` returns the store that one of its
+   * commands writes.
    */
-  delayOf<C>(commands: readonly C[], storeOf: (command: C) => KvStore | undefined): number {
+  throttle<C>(commands: readonly C[], storeOf: (command: C) => KvStore | undefined): Promise<unknown> | null {
+    const { clock } = this.#runtime;
+    const mayProceed = (): boolean => !commands.some((command) => this.#holdsWrites(storeOf(command)));
+    if (!mayProceed()) return poll(clock, { intervalMs: HOLD_POLL_MS }, mayProceed);
+
+    const delayMs = this.#delayOf(commands, storeOf);
+    return delayMs > 0 ? clock.sleep(delayMs) : null;
+  }
+
+  #holdsWrites(store: KvStore | undefined): boolean {
+    if (store === undefined) return false;
+    this.#deleteIfIdle(store);
+    return this.#debtOf(store) > MAX_DEBT_UNITS;
+  }
+
+  #deleteIfIdle(store: KvStore): void {
+    const running = this.#running.get(store);
+    if (running !== undefined && this.#runtime.clock.now() - running.readAtMs > MAX_IDLE_MS) this.delete(store);
+  }
+
+  #delayOf<C>(commands: readonly C[], storeOf: (command: C) => KvStore | undefined): number {
     let debt = 0;
     let bytes = 0;
     for (const command of commands) {

@@ -246,11 +246,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    */
   throttle(ops: readonly AnyOp[]): Promise<Permit | null> | null {
     if (this.#exports.size === 0) return this.#throttleTtls(ops);
-    const delayMs = this.#exports.delayOf(ops, (op) =>
+    const wait = this.#exports.throttle(ops, (op) =>
       op?.[0] === ShardKind.routed ? this.#group.serving(op[RoutedAt.shard], op[RoutedAt.epoch]) : undefined,
     );
-    if (delayMs <= 0) return this.#throttleTtls(ops);
-    return this.#options.runtime.clock.sleep(delayMs).then(() => this.#throttleTtls(ops));
+    return wait === null ? this.#throttleTtls(ops) : wait.then(() => this.#throttleTtls(ops));
   }
 
   #throttleTtls(ops: readonly AnyOp[]): Promise<Permit> | null {

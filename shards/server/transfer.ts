@@ -10,7 +10,7 @@
 // entries, whatever the size of a value. A running CRC-32 is computed as each frame is encoded, and every part carries
 // it to the target's log.
 //
-// So that a live copy catches up, exports.ts delays writers that outrun it, by up to 0.5 s a request.
+// So that a live copy catches up, exports.ts throttles writers that outrun it.
 
 import {
   concatBytes,
