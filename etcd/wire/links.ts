@@ -56,6 +56,18 @@ export class Http1Link implements Link {
     this.#response.writeHead(200, headers);
   }
 
+  /** Whether the client accepts a chunked response, which one of HTTP/1.0 does not. */
+  get acceptsChunks(): boolean {
+    return this.#response.useChunkedEncodingByDefault;
+  }
+
+  /** Like `begin`, but the caller frames the chunks of the body, including the last one (chunks.ts). */
+  beginChunked(headers: OutgoingHttpHeaders): void {
+    this.begin(headers);
+    // The headers have announced the coding, so this only stops node:http from framing each write.
+    this.#response.chunkedEncoding = false;
+  }
+
   write(bytes: Buffer, onWritten: () => void): void {
     this.#response.write(bytes, onWritten);
   }

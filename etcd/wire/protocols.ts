@@ -4,10 +4,11 @@
 import { STATUS_CODES, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http";
 
 import { Status, type EtcdError } from "../errors.js";
+import { chunkOf, LAST_CHUNK, slicedChunkOf } from "./chunks.js";
 import type { MessageLimits } from "./decoding.js";
 import { GrpcDeframer, JsonDeframer, type Deframer } from "./framing.js";
 import { encodeJson } from "./json-encode.js";
-import type { Link } from "./links.js";
+import type { Http1Link, Link } from "./links.js";
 import type { Method } from "./methods.js";
 import { encodeFrame } from "./protobuf-encode.js";
 import type { Slices } from "./slices.js";
@@ -78,9 +79,10 @@ export function errorBody({ status, message }: EtcdError): Buffer {
   return Buffer.from(JSON.stringify({ error: message, message, code: status }));
 }
 
+/** etcd 3.6 has the status in `code`. The other fields are those of 3.5, of which Patroni reads `grpc_code`. */
 function streamErrorLine({ status, message }: EtcdError): Buffer {
-  const code = httpStatusOf(status);
-  const error = { grpc_code: status, http_code: code, message, http_status: STATUS_CODES[code] };
+  const httpCode = httpStatusOf(status);
+  const error = { code: status, grpc_code: status, http_code: httpCode, message, http_status: STATUS_CODES[httpCode] };
   return Buffer.from(`${JSON.stringify({ error })}\n`);
 }
 
@@ -95,6 +97,19 @@ export const GATEWAY: Protocol = {
     link.reply(httpStatusOf(error.status), JSON_HEADERS, isStream ? streamErrorLine(error) : errorBody(error)),
   begin: (link) => link.begin(JSON_HEADERS, false),
   end: (link, error) => link.end(error && streamErrorLine(error)),
+};
+
+/** The gateway for a stream over HTTP/1.1, in which each message is one chunk. */
+export const CHUNKED_GATEWAY: Protocol = {
+  ...GATEWAY,
+  encode(method, message) {
+    const encoded = GATEWAY.encode(method, message);
+    if (Buffer.isBuffer(encoded)) return chunkOf(encoded);
+    return slicedChunkOf(encoded, GATEWAY.encode(method, message) as Slices);
+  },
+  begin: (link) => (link as Http1Link).beginChunked(JSON_HEADERS),
+  end: (link, error) =>
+    link.end(error === undefined ? LAST_CHUNK : Buffer.concat([chunkOf(streamErrorLine(error)), LAST_CHUNK])),
 };
 
 const UNIT_MS: Record<string, number> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };

@@ -18,11 +18,11 @@ import type { Connections } from "./connections.js";
 import { Exchange, logIfUnexpected, publicError, type Admitted, type PortContext } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
 import { callBytesOf } from "./limits.js";
-import { Http2Link, type Link } from "./links.js";
+import { Http1Link, Http2Link, type Link } from "./links.js";
 import { UnidentifiedCalls } from "./unidentified-calls.js";
 import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
 import { probePage, type MetricsSource } from "./pages.js";
-import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
+import { CHUNKED_GATEWAY, errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
 
 const LEADER_POLL_MS = 20;
 /** A probe's path may name a single check, as in /readyz/NAME. */
@@ -106,7 +106,9 @@ export class Router {
     const refusal = this.#browserRefusal(link, connection);
     const isApi = /^\/v3(beta)?\//.test(path);
     if (refusal === undefined && isApi && link.verb === "POST") {
-      return this.#routeCall({ link, connection, protocol: GATEWAY, method: BY_JSON_PATH.get(path) });
+      const method = BY_JSON_PATH.get(path);
+      const isChunked = method?.isStream === true && link instanceof Http1Link && link.acceptsChunks;
+      return this.#routeCall({ link, connection, protocol: isChunked ? CHUNKED_GATEWAY : GATEWAY, method });
     }
 
     // The request is no call, so it gets a page or an HTTP error.

@@ -1,12 +1,13 @@
 import { once } from "node:events";
 import { connect } from "node:http2";
+import { connect as connectTcp } from "node:net";
 import { text } from "node:stream/consumers";
 
 import { describe, expect, test } from "vitest";
 
 import { etcdError } from "../../../etcd/errors.js";
 import { unimplemented } from "../../../etcd/wire/methods.js";
-import { header, serve } from "./stubs.js";
+import { header, serve, type Served } from "./stubs.js";
 
 const OK = { status: 200, text: '{"header":{"revision":"5"}}' };
 
@@ -47,7 +48,7 @@ describe("the JSON gateway", () => {
     const message = "etcdserver: requested lease not found";
     const unary = JSON.stringify({ error: message, message, code: 5 });
     expect(await etcd.http("/v3/kv/put", "{}")).toMatchObject({ status: 404, text: unary });
-    const error = { grpc_code: 5, http_code: 404, message, http_status: "Not Found" };
+    const error = { code: 5, grpc_code: 5, http_code: 404, message, http_status: "Not Found" };
     expect(await etcd.http("/v3/watch", "{}")).toMatchObject({ status: 404, text: `${JSON.stringify({ error })}\n` });
     expect(await etcd.http("/v3/cluster/member/add", "{}")).toMatchObject({ status: 501 });
     expect(await etcd.http("/v3/kv/put", "{}", { "grpc-timeout": "soon" })).toMatchObject({ status: 400 });
@@ -91,6 +92,70 @@ describe("the JSON gateway", () => {
     const empty = session.request({ ...grpc, ":path": "/etcdserverpb.KV/Put" }).end();
     expect(await once(empty, "response")).toMatchObject({ 0: { "grpc-status": "13" } });
     session.destroy();
+  });
+});
+
+describe("a JSON stream", () => {
+  const WATCH = "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}";
+  const VERSION = "GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+  const messageOf = (watchId: number, eventCount: number) => ({
+    watchId,
+    events: Array.from({ length: eventCount }, () => ({ kv: { key: "k", value: "v".repeat(1000) } })),
+  });
+
+  /** Sends raw requests, and lets `answer` write the stream. Resolves to all that follows the first headers. */
+  async function bodyOf(requests: string, answer: (out: Served["out"]) => void | Promise<void>): Promise<string> {
+    const { port, served } = await serve();
+    const socket = connectTcp(port, "127.0.0.1");
+    socket.write(requests);
+    const reading = text(socket);
+    await answer((await served()).out);
+    const response = await reading;
+    return response.slice(response.indexOf("\r\n\r\n") + 4);
+  }
+
+  /** Parses each chunk alone, as etcd3gw does. `rest` is what follows the last chunk. */
+  function parseChunks(body: string) {
+    const messages = [];
+    for (let at = 0; ;) {
+      const start = body.indexOf("\r\n", at) + 2;
+      const end = start + parseInt(body.slice(at, start), 16);
+      expect(body.slice(end, end + 2)).toBe("\r\n");
+      at = end + 2;
+      if (end === start) return { messages, rest: body.slice(at) };
+      messages.push(JSON.parse(body.slice(start, end)));
+    }
+  }
+
+  test("has one HTTP chunk for each message, however they are batched or sliced", async () => {
+    // The small messages share writes, and the large one takes several slices.
+    const eventCounts = [1, 2, 1, 600, ...new Array(40).fill(1)];
+    const body = await bodyOf(WATCH + VERSION, async (out) => {
+      for (const [i, count] of eventCounts.entries()) {
+        out.send(messageOf(i + 1, count));
+        if (i === 2) await new Promise(process.nextTick);
+      }
+      out.end();
+    });
+    const { messages, rest } = parseChunks(body);
+    expect(messages.map(({ result }) => result.events.length)).toEqual(eventCounts);
+    expect(rest).toMatch(/^HTTP\/1.1 200 .*etcdserver/s);
+  });
+
+  test("ends with an error in a chunk of its own", async () => {
+    const body = await bodyOf(WATCH + VERSION, (out) => {
+      out.send(messageOf(1, 1));
+      out.end(etcdError("stopped"));
+    });
+    expect(parseChunks(body).messages).toMatchObject([{ result: {} }, { error: { code: 14, grpc_code: 14 } }]);
+  });
+
+  test("has no chunks over HTTP/1.0", async () => {
+    const body = await bodyOf(WATCH.replace("1.1", "1.0"), (out) => {
+      out.send({ watchId: 1 });
+      out.end();
+    });
+    expect(body).toBe('{"result":{"watch_id":"1"}}\n');
   });
 });
 
