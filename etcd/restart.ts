@@ -1,7 +1,8 @@
 // Decides how long a node keeps gRPC clients away after its start, while it replays its log and catches up.
 //
 // A gRPC client spreads its calls over all endpoints that have completed the HTTP/2 handshake. So the port holds that
-// handshake (wire/listener.ts) until the node can answer promptly, and the clients use the other nodes meanwhile.
+// handshake (wire/listener.ts) until the node can answer promptly, or for `MAX_HOLD_MS`, and the clients use the other
+// nodes meanwhile.
 
 import { poll } from "../runtime/index.js";
 import type { Logger } from "../transport/index.js";
@@ -10,15 +11,11 @@ import type { Replica } from "./replica.js";
 import type { GrpcHold } from "./wire/index.js";
 
 /**
- * By default, Kubernetes probes every 10 s, and restarts a container after three failures. So a liveness probe over
- * gRPC fails at most twice in this time.
+ * The hold also delays the keep-alives of a client that has no other endpoint, and the port cannot tell which clients
+ * those are. etcd's Go client renews a lease of 5 s every 2 s at the latest, so after a restart of a second, 2 s are
+ * left.
  */
-const MAX_HOLD_MS = 15_000;
-/**
- * Without a leader for this many election timeouts, the other nodes probably serve no better than this one. A node can
- * need more than one timeout to hear from a leader that exists.
- */
-const LEADERLESS_TIMEOUTS = 6;
+const MAX_HOLD_MS = 2000;
 const POLL_MS = 20;
 
 export interface RestartOptions {
@@ -27,7 +24,6 @@ export interface RestartOptions {
   readonly users: AuthUsers | null;
   /** Whether the node has learned that it joins a running cluster, for example after losing its data. */
   readonly isJoining: () => boolean;
-  readonly electionTimeoutMs: number;
   readonly logger: Logger;
   /** Ends the hold, because the port closes. */
   readonly signal: AbortSignal;
@@ -35,7 +31,7 @@ export interface RestartOptions {
 
 /** Begins the hold. It is never on in a cluster of one, nor at the first start of a new cluster. */
 export function holdAfterRestart(options: RestartOptions): GrpcHold {
-  const { replica, users, isJoining, electionTimeoutMs, logger, signal } = options;
+  const { replica, users, isJoining, logger, signal } = options;
   const { server } = replica;
   const isAlone = server.raft.members().latest.members.length === 1;
   if (isAlone) return { isOn: () => false, ended: Promise.resolve() };
@@ -50,15 +46,8 @@ export function holdAfterRestart(options: RestartOptions): GrpcHold {
     return state === "on";
   };
 
-  // Polls measure the time without a leader, because a node that is busy with its start cannot hear from one.
-  const maxLeaderlessPolls = (LEADERLESS_TIMEOUTS * electionTimeoutMs) / POLL_MS;
-  let leaderlessPolls = 0;
-  const reasonToEnd = (): string | undefined => {
-    if (server.isCurrent && (users === null || users.isCurrent())) return "this node has caught up";
-    leaderlessPolls = isOn() && replica.leader === null ? leaderlessPolls + 1 : 0;
-    return leaderlessPolls > maxLeaderlessPolls ? "this node finds no leader" : undefined;
-  };
-
+  const reasonToEnd = (): string | undefined =>
+    server.isCurrent && (users === null || users.isCurrent()) ? "this node has caught up" : undefined;
   const end = (reason = `this node has not caught up within ${MAX_HOLD_MS} ms`): void => {
     if (state === "on") logger.info({ reason }, "the etcd port takes gRPC clients");
     state = "over";

@@ -5,7 +5,7 @@
 // HTTP timeouts do not run. One periodic sweep enforces all timeouts instead, so no call needs its own timer.
 //
 // After a restart, the listener *holds* gRPC clients: it accepts their connections, but answers their HTTP/2 handshake
-// only when the node has caught up (../restart.ts).
+// only when the node has caught up, or after a short time (../restart.ts).
 
 import { createServer as createHttp1Server } from "node:http";
 import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session } from "node:http2";

@@ -5,9 +5,14 @@ import { describe, expect, test, vi } from "vitest";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { silentLogger } from "../../transport/index.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
+import { callOf } from "../harness/sim/etcd-story.js";
 import { kvOf, withNodes } from "../harness/sim/node-story.js";
 
 const ELECTION_TIMEOUT_MS = 500;
+const MAX_HOLD_MS = 2000;
+
+/** The services of each node's etcd port. */
+const servicesOf = new WeakMap();
 
 /** Starts a node. `heldMs` resolves to the time for which its port holds clients, and `reasons` has why it stopped. */
 async function start(cluster, id, settings = {}) {
@@ -20,10 +25,11 @@ async function start(cluster, id, settings = {}) {
     for (; !hold.isOver; await clock.sleep(1)) if (isOn()) heldMs++;
     return heldMs;
   };
-  const etcd = socketlessEtcd((_, { grpcHold }) => (port.heldMs = measure(grpcHold)));
+  const etcd = socketlessEtcd((services, { grpcHold }) => Object.assign(port, { services, heldMs: measure(grpcHold) }));
   const info = ({ reason }, text) => text.includes("takes gRPC") && port.reasons.push(reason);
   const begun = clock.now();
   await cluster.start(id, { ...etcd, logger: { ...silentLogger, info }, ...settings });
+  servicesOf.set(cluster.node(id), port.services);
   return { ...port, startMs: clock.now() - begun };
 }
 
@@ -77,12 +83,12 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         while (!load.signal.aborted) await clerk.put("busy", "v");
       });
       cluster.isolate(follower);
-      const { heldMs, startMs } = await start(cluster, follower);
-      await cluster.runtime.clock.sleep(1000);
+      const { heldMs, reasons, startMs } = await start(cluster, follower);
+      await cluster.runtime.clock.sleep(300);
       cluster.rejoin(follower);
 
-      expect(await heldMs).toBeGreaterThan(1000);
-      expect(await heldMs).toBeLessThan(6 * ELECTION_TIMEOUT_MS);
+      expect(await heldMs).toBeGreaterThan(300);
+      expect(reasons).toEqual(["this node has caught up"]);
       expect(kvOf(cluster, follower).appliedIndex).toBeGreaterThanOrEqual(commitIndex);
       expect(startMs).toBeLessThan(100);
       load.abort();
@@ -125,26 +131,32 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       { settings: { ...settings, maxRaftState: 10_000_000, maxHistoryBytes: 0 } },
     ));
 
-  test("a node that finds no leader holds for six election timeouts", () =>
+  test("a node that cannot catch up holds for 2 s", () =>
     withFollowerDown(async ({ cluster, follower }) => {
       cluster.isolate(follower);
       const { heldMs, reasons } = await start(cluster, follower);
-      expect(await heldMs).toBeCloseTo(6 * ELECTION_TIMEOUT_MS, -2);
-      expect(reasons).toEqual(["this node finds no leader"]);
+      expect(await heldMs).toBeCloseTo(MAX_HOLD_MS, -2);
+      expect(reasons).toEqual(["this node has not caught up within 2000 ms"]);
     }));
 
-  test("a node that has a leader but cannot catch up holds for 15 s", () =>
-    withFollowerDown(async ({ cluster, follower }) => {
-      const { heldMs, reasons } = await start(cluster, follower);
+  test("a client with no other endpoint keeps a lease of 5 s through a long replay", () =>
+    withFollowerDown(async ({ cluster, leader, follower }) => {
+      const { clock } = cluster.runtime;
+      const { id } = await servicesOf.get(cluster.node(leader)).leaseGrant({ id: 0, ttl: 5 }, callOf());
+      // The last renewal is 2 s old when the node stops, and the node is down for most of a second.
+      await clock.sleep(2800);
+      const { heldMs } = await start(cluster, follower);
       vi.spyOn(cluster.node(follower).groupOf("kv").kv, "isCurrent", "get").mockReturnValue(false);
-      expect(await heldMs).toBeCloseTo(15_000, -2);
-      expect(reasons).toEqual(["this node has not caught up within 15000 ms"]);
-    }));
+      await heldMs;
 
-  test("a long election timeout does not extend the 15 s", () =>
-    withFollowerDown(async ({ cluster, follower }) => {
-      cluster.isolate(follower);
-      expect(await (await start(cluster, follower, { electionTimeout: 10_000 })).heldMs).toBeCloseTo(15_000, -2);
+      const ttls = [];
+      const out = { send: ({ ttl }) => ttls.push(ttl) };
+      const stream = servicesOf.get(cluster.node(follower)).leaseKeepAlive(out, callOf());
+      for (let i = 0; i < 5; i++) {
+        stream.onRequest({ id });
+        await clock.sleep(2000);
+      }
+      expect(ttls).toEqual([5, 5, 5, 5, 5]);
     }));
 
   test("a stop ends the wait", () =>

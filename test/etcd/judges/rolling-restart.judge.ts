@@ -5,8 +5,10 @@ import { connect as connectTcp, createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
+import { openFront, type FrontOptions } from "../../../etcd/index.js";
+import { listen } from "../../../etcd/wire/index.js";
 import { connect } from "../../../server/index.js";
 import { ROOT } from "../../harness/documents.js";
 import { EtcdClient } from "../../harness/process/etcd-client.js";
@@ -58,7 +60,7 @@ function endOfHold(node) {
   );
 }
 
-test("in a rolling restart, no call of etcd's Go client reaches a node before it has caught up", async () => {
+test("in a rolling restart, no call of etcd's Go client reaches a node before it has caught up or the hold has ended", async () => {
   const caller = join(scratchDirectory(), "caller");
   await run(program("go"), ["build", "-o", caller, join(ROOT, "test/etcd/judges/go/caller.go")], {
     env: goVariables(),
@@ -95,13 +97,27 @@ test("in a rolling restart, no call of etcd's Go client reaches a node before it
     if (applied < missed) {
       const { time, reason } = await endOfHold(cluster.running(id));
       const facts = `node ${id} answered with ${applied} of ${missed} entries applied`;
-      expect(reason, facts).toBe("this node has not caught up within 15000 ms");
+      expect(reason, facts).toBe("this node has not caught up within 2000 ms");
       expect(answeredAt, facts).toBeGreaterThanOrEqual(time);
     }
     await goesOn();
   }
   expect(await go.kill("SIGTERM")).toBe(0);
   await cluster.stop();
+});
+
+test("etcdctl with one endpoint keeps a lease of 5 s on a node that does not catch up", async () => {
+  const cluster = await EtcdNodes.start(3);
+  const follower = ((await cluster.leader()).id % 3) + 1;
+  await cluster.node(follower).clerk.put("key", "value");
+  await cluster.stop(follower);
+  const node = await cluster.start(follower);
+  vi.spyOn(node.groupOf("kv").kv, "isCurrent", "get").mockReturnValue(false);
+
+  await cluster.post((follower % 3) + 1, "lease/grant", { ID: 7, TTL: 5 });
+  const etcdctl = new Child(program("etcdctl"), [`--endpoints=${cluster.url(follower)}`, "lease", "keep-alive", "7"]);
+  await etcdctl.until("the lease outlasts its TTL", () => etcdctl.stdout.split("keepalived with TTL(5)").length > 4);
+  await etcdctl.kill();
 });
 
 test.each(["http", "https"])(
@@ -114,8 +130,13 @@ test.each(["http", "https"])(
     await cluster.node(1).clerk.put("key", "value");
     await Promise.all([1, 2].map((id) => cluster.stop(id)));
 
-    // Without a leader, this election timeout makes the node hold for as long as it may.
-    const node = await cluster.start(1, { tls: tlsOf(1), timeout: 60_000 });
+    // The real hold could end before the probes have run, so this test decides when it does.
+    let release!: () => void;
+    let isHolding = true;
+    const ended = new Promise<void>((resolve) => (release = resolve)).then(() => void (isHolding = false));
+    const grpcHold = { isOn: () => isHolding, ended };
+    const openEtcdFront = (options: FrontOptions) => openFront(options, (port) => listen({ ...port, grpcHold }));
+    const node = await cluster.start(1, { tls: tlsOf(1), openEtcdFront });
     const etcd = new EtcdClient({ port: cluster.port(1), tls: tlsOf(1) });
     onTestFinished(() => etcd.close());
     const events = [];
@@ -130,6 +151,7 @@ test.each(["http", "https"])(
       events.push(`${path} ${await run(program("curl"), ["--http2", "--cacert", caFile, ...output, url])}`);
     };
     for (const path of ["/livez", "/readyz", "/metrics"]) await probe(path);
+    release();
     await health;
     const version = scheme === "https" ? "2" : "1.1";
     expect(events).toEqual([
