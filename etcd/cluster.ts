@@ -94,7 +94,12 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     }
   };
 
+  /** Without a leader, the id is not about to come, and an operator wants the response now. */
+  const untilClusterIdIsKnown = (): Promise<unknown> | undefined =>
+    replica.leader === null ? undefined : replica.untilClusterIdIsKnown();
+
   const status = async (): Promise<StatusResponse> => {
+    await untilClusterIdIsKnown();
     const errors = await tryCatchUp();
     // This is etcd's text for an alarm, including the space at its end.
     if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
@@ -157,6 +162,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       return checking;
     },
     memberList: async () => {
+      await untilClusterIdIsKnown();
       const members = (await host.members()).map(({ id, isVoter, peerUrl, clientUrl }) => ({
         id: memberIdOf(id),
         name: `node-${id}`,

@@ -41,8 +41,11 @@ export interface FrontOptions {
   readonly cluster: ClusterHost;
   /** The names of the cluster and the group. */
   readonly storeName: string;
-  /** Returns the id that a restore gave the cluster, or "". A joining node learns it after its start. */
-  readonly instanceId: () => string;
+  /**
+   * Returns what tells the cluster from others of its name, which may be "". A new node learns it after its start, and
+   * returns null while it is about to.
+   */
+  readonly distinction: () => string | null;
   /** Whether the node has learned that it joins a running cluster, for example after losing its data. */
   readonly isJoining: () => boolean;
   readonly maxWatches: number | undefined;
@@ -94,8 +97,11 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const watchesThatFitHeap = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
   const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, watchesThatFitHeap) } = options;
 
-  const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
-  const replica = new Replica({ server, client, runtime, clusterId, memberId: memberIdOf(options.cluster.id) });
+  const distinction = (): string => options.distinction() ?? "";
+  const clusterId = cached(distinction, (text) => clusterIdOf(`${options.storeName} ${text}`));
+  const isClusterIdPending = (): boolean => options.distinction() === null;
+  const memberId = memberIdOf(options.cluster.id);
+  const replica = new Replica({ server, client, runtime, clusterId, isClusterIdPending, memberId });
   const watches = watchService(replica, { memory, maxWatches });
   const notices = new CommitNotices(replica, () => watches.size > 0, logger);
   const auth = authService(replica, options.auth);

@@ -32,6 +32,8 @@ export interface ReplicaOptions {
   readonly client: StoreClient;
   readonly runtime: Runtime;
   readonly clusterId: () => Int64;
+  /** Whether `clusterId` is about to change, because this node has not learned the identity of its cluster yet. */
+  readonly isClusterIdPending?: () => boolean;
   readonly memberId: Int64;
 }
 
@@ -50,6 +52,8 @@ const APPLY_WAIT_MS = 250;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
 const WARM_UP_RETRY_MS = 250;
+/** A new node's first responses wait this long for the cluster's id, which may take an election of the system group. */
+const CLUSTER_ID_WAIT = { intervalMs: 10, timeoutMs: 3000 };
 
 /** A read that waits for this replica. */
 interface Waiter {
@@ -84,6 +88,7 @@ export class Replica {
   #initialWrite: Promise<unknown> | undefined;
   /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
   #nextBarrier: Promise<void> | undefined;
+  #clusterIdWait: Promise<unknown> | undefined;
   #waiters: Waiter[] = [];
   #timer: TimerHandle | undefined;
   readonly #reads: SlicedReads;
@@ -119,6 +124,16 @@ export class Replica {
   }
 
   /**
+   * Waits, at most once, until a new node knows the cluster's id. Clients take a change of that id for another cluster.
+   */
+  untilClusterIdIsKnown(): Promise<unknown> | undefined {
+    const { isClusterIdPending } = this.#options;
+    if (isClusterIdPending?.() !== true) return undefined;
+    this.#clusterIdWait ??= poll(this.runtime.clock, CLUSTER_ID_WAIT, () => this.#isClosed || !isClusterIdPending());
+    return this.#clusterIdWait;
+  }
+
+  /**
    * Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it
    * timed out.
    */
@@ -138,6 +153,7 @@ export class Replica {
       const applied = this.#untilRevision(revision, APPLY_WAIT_MS);
       await applied?.catch(() => {});
     }
+    if (!this.#knowsAnsweredRevision) await this.untilClusterIdIsKnown();
     this.#knowsAnsweredRevision = true;
     this.#answeredRevision = Math.max(this.#answeredRevision, revision);
     return result as T;
@@ -230,6 +246,7 @@ export class Replica {
   async #untilReadIndexApplied(): Promise<void> {
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
+    if (!this.#knowsAnsweredRevision) await this.untilClusterIdIsKnown();
     this.#knowsAnsweredRevision = true;
   }
 

@@ -10,6 +10,7 @@ import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedNode } from "../config/config.js";
 import { ETCD_VERSION, isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
 import { awaitName } from "../peers/await-name.js";
+import { isFoundingIdentity } from "../protocol/instance.js";
 import { notReady } from "../protocol/status.js";
 import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
@@ -122,7 +123,7 @@ export async function loadEtcdPort(
         },
       },
       storeName: `${config.clusterId} ${group.name}`,
-      instanceId: () => identity.instanceId ?? "",
+      distinction: () => distinctionOf(parts),
       isJoining: () => !FOUNDING_STATES.includes(identity.state.name),
     };
 
@@ -163,6 +164,19 @@ export async function loadEtcdPort(
       close: (timeoutMs) => front.close(timeoutMs),
     };
   };
+}
+
+/**
+ * Returns what sets a cluster's id apart from that of others with its name: the id of its restore, or else the identity
+ * with which it began. It is "" for a cluster that began under an earlier release, whose nodes must agree in a rolling
+ * upgrade. Returns null while the identity is still to come.
+ */
+function distinctionOf({ identity, system }: EtcdParts): string | null {
+  if (identity.instanceId !== null) return identity.instanceId;
+  // The system group has the identity before node.json does.
+  const clusterIdentity = identity.clusterIdentity ?? system.committedIdentity();
+  if (clusterIdentity !== null) return isFoundingIdentity(clusterIdentity) ? clusterIdentity : "";
+  return identity.isPersistent && supports(identity.clusterVersion, "clusterIdentity") ? null : "";
 }
 
 /** Names the setting that limits the history, or returns null if the history is kept until a client compacts it. */

@@ -80,6 +80,8 @@ export class Identity {
   #identityFileDamage: string | null = null;
   /** Whether the content is only in memory. A damaged node changes nothing on disk until its cluster can replace it. */
   #isTentative = false;
+  /** Whether this start has created the directory, without `maxClusterVersion` holding it for an older release. */
+  #isNew = false;
   #onRepaired: () => void = () => {};
   /**
    * Resolves once the cluster has accepted the new incarnation of a damaged node, and the old files are moved aside.
@@ -159,6 +161,7 @@ export class Identity {
     // the identity in the handshake, and so notice that this is another cluster.
     const drawsClusterIdentity =
       admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
+    const isNew = isFirstStart && clusterVersion === CLUSTER_VERSION;
     const content: Content = {
       format: 1,
       clusterId: config.clusterId,
@@ -172,7 +175,7 @@ export class Identity {
       ...(!admitted && { blank: true }),
       // Without node.json, nothing says whose the logs are.
       ...(damage !== null && { damaged: logs }),
-      ...(drawsClusterIdentity && { clusterIdentity: newClusterIdentity(runtime) }),
+      ...(drawsClusterIdentity && { clusterIdentity: newClusterIdentity(runtime, isNew) }),
       clusterVersion,
     };
 
@@ -180,6 +183,7 @@ export class Identity {
     const identity = new Identity(directory, disk, config, content);
     identity.#identityFileDamage = damage;
     identity.#isTentative = !isFirstStart;
+    identity.#isNew = isNew;
     identity.damageFound = isFirstStart ? 0 : 1;
     await identity.#update(content);
     return identity;
@@ -197,6 +201,11 @@ export class Identity {
   /** The identity of the cluster, or null if this node knows none. */
   get clusterIdentity(): string | null {
     return this.#content.clusterIdentity ?? null;
+  }
+
+  /** @internal Whether this node has begun its cluster since its start, and expects no older release in it. */
+  get hasFoundedCluster(): boolean {
+    return this.#isNew && this.#state.name === "founder" && this.clusterVersion === CLUSTER_VERSION;
   }
 
   /** The addresses that a restore gave the founders. */

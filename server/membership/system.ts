@@ -133,6 +133,11 @@ export class System {
 
   // ---- duties that arise once ---------------------------------------------------------------------------------------
 
+  /** Returns the cluster's identity, if this node has applied its commit. */
+  committedIdentity(): string | null {
+    return this.#state.clusterIdentity;
+  }
+
   /**
    * Names the cluster: commits its identity, a random id, and resolves once node.json has it; see
    * ../identity/naming.ts. A cluster without persistence has nowhere to keep one.
@@ -143,10 +148,10 @@ export class System {
     if (group === undefined || !identity.isPersistent) return;
     await nameCluster({
       identity,
-      committed: () => this.#state.clusterIdentity,
+      committed: () => this.committedIdentity(),
       mayPropose: () => group.raft.getState().isLeader && supports(group.service.versions.cluster, "clusterIdentity"),
       propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { signal }),
-      draw: () => newClusterIdentity(runtime),
+      draw: () => newClusterIdentity(runtime, identity.hasFoundedCluster),
       clock: runtime.clock,
       logger,
       signal,

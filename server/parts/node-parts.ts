@@ -55,6 +55,7 @@ export interface NodeParts {
   /** The groups that programs see. They include the system group only if the cluster has users. */
   readonly listed: ReadonlyMap<string, Group>;
   readonly system: {
+    committedIdentity(): string | null;
     desired(): DesiredMembers | null;
     isChanging(group: Group): boolean;
     readonly announcements: { obstacle(): string | undefined };

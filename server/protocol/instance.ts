@@ -12,6 +12,12 @@ import { randomBytes, type Runtime } from "../../runtime/index.js";
 import { ANY_INSTANCE, isNamedRestore, NAMED_RESTORE, type InstanceId } from "../../transport/index.js";
 
 const RANDOM_BYTES = 8;
+/**
+ * Marks an identity from which etcd's cluster id derives. Releases before 0.14.0 derive that id from the cluster's name
+ * alone, so a cluster that has run them must keep doing so. They treat a marked identity like any other, if it has only
+ * letters and digits.
+ */
+const FOUNDING_SUFFIX = "n";
 
 /**
  * The kinds of restore: "successor" is of a backup that has its cluster's random identity, "named" of a backup without
@@ -43,8 +49,14 @@ export function isRestoreOf(later: Lineage, earlier: Lineage): boolean {
   return isSameCluster && earlierFloor >= 0 && floorOf(later.instanceId) > earlierFloor;
 }
 
-export function newClusterIdentity(runtime: Runtime): string {
-  return randomHex(runtime);
+/** `isFounding` is true for a cluster that begins now, and false for one that is upgraded or restored. */
+export function newClusterIdentity(runtime: Runtime, isFounding = false): string {
+  return randomHex(runtime) + (isFounding ? FOUNDING_SUFFIX : "");
+}
+
+/** Whether an identity was drawn with `isFounding`. */
+export function isFoundingIdentity(identity: string): boolean {
+  return identity.endsWith(FOUNDING_SUFFIX);
 }
 
 function randomHex(runtime: Runtime): string {

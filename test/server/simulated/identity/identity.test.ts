@@ -18,7 +18,7 @@ describe.each(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
     "is the same on all its nodes, differs between clusters, and survives restarts and snapshots",
     story(async (pool) => {
       const [first, second] = await Promise.all([pool.found(1, 2, 3), pool.found(4)]);
-      expect(first).toMatch(/^[0-9a-f]{16}$/);
+      expect(first).toMatch(/^[0-9a-f]{16}n$/);
       expect(second).not.toBe(first);
       await pool.net.node(1).snapshot("users");
       pool.net.crash(1, true);
