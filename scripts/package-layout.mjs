@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 
 /** The libraries that the build copies into the bundles. Users do not install them. */
 export const INLINED = [
+  "@exodus/bytes",
   "acorn",
   "cjs-module-lexer",
   "commander",
@@ -11,6 +12,8 @@ export const INLINED = [
   "import-meta-resolve",
   "jsonc-parser",
   "msgpackr",
+  "nanotar",
+  "open",
   "p-retry",
   "prom-client",
   "sucrase",

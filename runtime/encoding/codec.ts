@@ -57,11 +57,18 @@ export function encodeIntoSharedBuffer(value: unknown, what = "value"): Uint8Arr
   return pack(value, what, RESET_BUFFER_MODE);
 }
 
+/** Like `encode`, for a value that will be sent inside `levels` arrays, which count toward the limit on nesting. */
+export function encodeEnclosed(value: unknown, what: string, levels: number): Uint8Array {
+  return pack(value, what, /* mode */ 0, levels);
+}
+
 /** `mode` holds msgpackr's flags. With 0, msgpackr appends to the arena, and so leaves earlier results intact. */
-function pack(value: unknown, what: string, mode: number): Uint8Array {
+function pack(value: unknown, what: string, mode: number, depth = 0): Uint8Array {
   mustNormalize = false;
-  if (value !== undefined && !scanValue(value, 0)) {
-    throw new EncodeError(findProblem(value, what, []) ?? `${what} changed while it was being encoded`);
+  if (value !== undefined && !scanValue(value, depth)) {
+    throw new EncodeError(
+      findProblem(value, what, [], MAX_DEPTH - depth) ?? `${what} changed while it was being encoded`,
+    );
   }
 
   if (mustNormalize) registerNegativeZero();
@@ -141,7 +148,7 @@ export function isWellFormed(text: string): boolean {
  * The slow path of `scanValue`: describes the first value that cannot be encoded, or returns null. `at` is the path of
  * `value`, and `ancestors` are the arrays and objects that contain it.
  */
-function findProblem(value: unknown, at: string, ancestors: object[]): string | null {
+function findProblem(value: unknown, at: string, ancestors: object[], maxDepth: number): string | null {
   switch (typeof value) {
     case "number":
     case "boolean":
@@ -153,21 +160,21 @@ function findProblem(value: unknown, at: string, ancestors: object[]): string | 
     case "undefined":
       return `${at} is undefined; leave it out, or use null`;
     case "object":
-      return value === null ? null : findContainerProblem(value, at, ancestors);
+      return value === null ? null : findContainerProblem(value, at, ancestors, maxDepth);
     default:
       return `${at} is a ${typeof value}; only plain data can be encoded`;
   }
 }
 
-function findContainerProblem(value: object, at: string, ancestors: object[]): string | null {
+function findContainerProblem(value: object, at: string, ancestors: object[], maxDepth: number): string | null {
   if (ancestors.includes(value)) return `${at} is a circular reference, which cannot be encoded`;
   if (isBytes(value)) return null;
-  if (ancestors.length === MAX_DEPTH) return `${at} is nested more than ${MAX_DEPTH} levels deep`;
+  if (ancestors.length === maxDepth) return `${at} is nested more than ${maxDepth} levels deep`;
 
   const ancestorsOfChildren = [...ancestors, value];
   if (isPlainArray(value)) {
     for (const [i, element] of value.entries()) {
-      const problem = findProblem(element, `${at}[${i}]`, ancestorsOfChildren);
+      const problem = findProblem(element, `${at}[${i}]`, ancestorsOfChildren, maxDepth);
       if (problem !== null) return problem;
     }
     return null;
@@ -181,7 +188,7 @@ function findContainerProblem(value: object, at: string, ancestors: object[]): s
     const path = /^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(key) ? `${at}.${key}` : `${at}[${JSON.stringify(key)}]`;
     if (key === "__proto__") return `${at} has a key "__proto__", which cannot be encoded safely`;
     if (!isWellFormed(key)) return `the key ${path} has a lone surrogate, which UTF-8 cannot encode`;
-    const problem = findProblem(value[key], path, ancestorsOfChildren);
+    const problem = findProblem(value[key], path, ancestorsOfChildren, maxDepth);
     if (problem !== null) return problem;
   }
   const symbol = Object.getOwnPropertySymbols(value)[0];

@@ -200,7 +200,10 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const candidate of known) {
-    const distance = editDistance(wanted, normalizeName(candidate));
+    const name = normalizeName(candidate);
+    // The distance is at least the difference in length, so a huge name costs no search.
+    if (Math.abs(wanted.length - name.length) >= bestDistance) continue;
+    const distance = editDistance(wanted, name);
     if (distance >= bestDistance) continue;
     best = candidate;
     bestDistance = distance;

@@ -2,22 +2,22 @@
 
 import { statSync } from "node:fs";
 
-import * as retrying from "../../runtime/retrying-fs.js";
+import { readTextFile } from "../../runtime/input/files.js";
 import { ConfigError } from "./error.js";
-import { decodeText, expandHome, whyUnreadable } from "./typed-files.js";
+import { expandHome, whyUnreadable } from "./typed-files.js";
 
 /** Returns the inline value of a setting, or the contents of the file that is given instead. */
 export function textOf<T>(
   name: string,
   value: T | undefined,
   path: string | undefined,
-  decode: (bytes: Buffer) => string = decodeText,
+  read: (path: string) => string = readTextFile,
 ): T | string | undefined {
   if (path === undefined) return value;
   const field = `${name}File`;
   if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
   try {
-    return decode(retrying.readFileSync(expandHome(path)));
+    return read(expandHome(path));
   } catch (cause) {
     // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.
     throw new ConfigError(field, `${field}: the file that it names ${whyUnreadable(cause)}`);

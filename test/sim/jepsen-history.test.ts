@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { PassThrough } from "node:stream";
 
 import { describe, expect, test } from "vitest";
 
@@ -65,7 +66,8 @@ describe("kvraft check: the syntax of Jepsen's files", () => {
     "a byte order mark and CRLF": (read) => `\ufeff${lines(read).replaceAll("\n", "\r\n")}`,
     "UTF-16LE": (read) => Buffer.from(`\ufeff${lines(read)}`, "utf16le"),
     "UTF-16BE": (read) => Buffer.from(`\ufeff${jsonLines(events(read))}`, "utf16le").swap16(),
-    "UTF-16 without a byte order mark": (read) => Buffer.from(lines(read), "utf16le"),
+    "CR alone, after a comment": (read) => `; {"a"\r${lines(read).replaceAll("\n", "\r")}`,
+    "jepsen.log without a dash": (read) => columns(read, "INFO [worker 0] jepsen.print: "),
   };
   test.each(Object.entries(forms))("%s", async (_, form) => {
     expect(await check(form(1))).toMatchObject({ code: 0, out: expect.stringContaining(": 2 operations on 1 keys") });
@@ -87,6 +89,11 @@ describe("kvraft check: the syntax of Jepsen's files", () => {
     "a wrong bracket": [good + edn("0 invoke cas [1 2)"), "line 3: not EDN"],
     "a key without a value": [`${good}{:process 0 :type :invoke :f :write :value}`, "line 3: not EDN"],
     "a compressed file": [Buffer.from([0x1f, 0x8b, 8]), "unpack it first"],
+    "UTF-16 without a byte order mark": [Buffer.from(good, "utf16le"), "UTF-16 without a byte order mark"],
+    "Latin-1": [Buffer.from(op("write", '"é"'), "latin1"), "it is not UTF-8 text"],
+    "a mistake after CR and CRLF": ["{:process :nemesis\r}\r\n;\r{:a", "line 4: not EDN"],
+    "a log that was cut off": ["0\t:invoke\t:cas\t[1 2", "line 1: not EDN"],
+    "columns after other words": ["0\t:invoke\t:read\nworker 0\t:ok\t:read\t1", "line 2: not EDN"],
     "another workload": [good + op("add", "1"), 'line 3: f is "add"; only Jepsen histories of read, write'],
     "a client with a name": [good + edn(":a invoke read"), 'line 3: process is "a"; give each client a number'],
     "an unknown type": [good + edn("0 done read"), 'line 3: type is "done"'],
@@ -103,6 +110,17 @@ describe("kvraft check: the syntax of Jepsen's files", () => {
 
 describe("kvraft check: the meaning of Jepsen's events", () => {
   const one = op("write", "1");
+
+  test.each([
+    ["#{1 #{2 3}}", "#{#{3 2} 1}", 0],
+    ["{[1] 2, [3] 4}", "{[3] 4, [1] 2}", 0],
+    ["{[1] 2}", "{[1] 3}", 1],
+    ["{1 2}", "{3 2}", 1],
+    ["#{1}", "[1]", 1],
+    ["#{1}", "{:set [1]}", 1],
+  ])("a write of %s and a read of %s give the exit code %i", async (written, read, code) => {
+    expect((await check(op("write", written) + op("read", read))).code).toBe(code);
+  });
   const tuples = op("write", "[:a 1]") + op("write", "[:b 2]") + op("cas", "[:a [1 3]]");
   const readOf = (key: string, value: number): string =>
     edn(`0 invoke read [${key} nil]`, `0 ok read [${key} ${value}]`);
@@ -193,7 +211,7 @@ describe("kvraft check: limits", () => {
   test("--timeout ends the wait for standard input", async () => {
     let text = "";
     const write = (more: string): void => void (text += more);
-    const streams = { out: write, err: write, input: () => new Promise<never>(() => {}), isTerminal: false };
+    const streams = { out: write, err: write, input: () => new PassThrough(), isTerminal: false };
     await main(["check", "-", "--timeout", "1ms"], { ...streams, environment: {}, setExitCode: () => {} });
     expect(text).toContain("not read within 1 ms");
   });

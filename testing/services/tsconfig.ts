@@ -1,9 +1,12 @@
 // Reads the options of a project's tsconfig.json that change what its compiled code does. The simulator needs them to
 // run a service from its TypeScript sources (typescript.ts).
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, dirname, join, resolve } from "node:path";
+
+import { readTextFile } from "../../runtime/input/files.js";
+import { parseJson } from "../../runtime/input/json.js";
 
 export interface CompilerOptions {
   readonly module?: string;
@@ -23,8 +26,6 @@ interface Config {
 }
 
 export const TYPESCRIPT = /\.[cm]?ts$/;
-const STRING_OR_COMMENT = /("(?:\\.|[^"\\])*")|\/\/.*|\/\*[^]*?\*\//g;
-const STRING_OR_TRAILING_COMMA = /("(?:\\.|[^"\\])*")|,(?=\s*[}\]])/g;
 
 /** Returns the options of the nearest tsconfig.json above a path, or none. @throws SyntaxError */
 export function compilerOptionsOf(path: string): CompilerOptions {
@@ -43,18 +44,9 @@ function optionsIn(file: string, extenders: readonly string[]): CompilerOptions 
   return Object.assign({}, ...inherited, own, located) as CompilerOptions;
 }
 
-/** Like the compiler, this takes UTF-16 after a byte order mark. Windows PowerShell writes such files. */
-function readText(file: string): string {
-  const bytes = readFileSync(file);
-  const mark = bytes.toString("hex", 0, 2);
-  if (mark === "feff") return bytes.swap16().toString("utf16le");
-  return bytes.toString(mark === "fffe" ? "utf16le" : "utf8");
-}
-
 function readConfig(file: string): Config {
-  const text = readText(file).replace(STRING_OR_COMMENT, "$1").replace(STRING_OR_TRAILING_COMMA, "$1");
   try {
-    return JSON.parse(text.trim() || "{}") as Config;
+    return parseJson(readTextFile(file)) ?? {};
   } catch (error) {
     throw new SyntaxError(`${file}: ${(error as Error).message}`, { cause: error });
   }

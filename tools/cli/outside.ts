@@ -1,8 +1,6 @@
 // The boundary between the subcommands of `kvraft` and their process: the environment and streams (`Outside`), the exit
 // codes, and the conversion of an error to a message and an exit code.
 
-import { buffer } from "node:stream/consumers";
-
 import { KvraftError, visible, type Runtime } from "../../runtime/index.js";
 import type { Environment } from "../../server/config/sources.js";
 import { jsonLogger } from "./json-logger.js";
@@ -15,10 +13,8 @@ export interface Outside {
   /** Writes bytes to standard output unchanged. */
   readonly outBytes: (bytes: Uint8Array) => void;
   readonly err: (text: string) => void;
-  /** Reads all of standard input. */
-  readonly input: () => Promise<Uint8Array>;
-  /** Streams standard input, for inputs that are too large for one buffer. */
-  readonly inputStream?: () => AsyncIterable<Uint8Array>;
+  /** Streams standard input. */
+  readonly input: () => AsyncIterable<Uint8Array>;
   /** Whether `out` writes to a terminal. */
   readonly isTerminal: boolean;
   readonly setExitCode: (code: number) => void;
@@ -33,8 +29,7 @@ export const processOutside: Outside = {
   out: (text) => writeFully(process.stdout, text),
   outBytes: (bytes) => writeFully(process.stdout, bytes),
   err: (text) => void process.stderr.write(text),
-  input: () => buffer(process.stdin),
-  inputStream: () => process.stdin,
+  input: () => process.stdin,
   isTerminal: process.stdout.isTTY,
   setExitCode: (code) => {
     process.exitCode = code;
@@ -96,6 +91,7 @@ Exit codes:
   7  this node was removed from the cluster
   8  the data does not fit into the heap; raise --max-old-space-size in NODE_OPTIONS`;
 
+/** The exit code for each error code. Only an error that is not listed here counts as a bug. */
 export const EXIT_OF: Readonly<Record<string, number>> = {
   CONFIG: Exit.usage,
   INVALID_ARGUMENT: Exit.usage,
@@ -161,7 +157,34 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   BACKUP_UNSUPPORTED: Exit.refused,
   BACKUP_INTERRUPTED: Exit.unavailable,
   OUTPUT_FAILED: Exit.output,
+  NOT_JSON: Exit.no,
+  NOT_INTEGER: Exit.no,
+  OVERFLOW: Exit.no,
+  OUT_OF_BOUNDS: Exit.no,
+  LEASE_ENDED: Exit.no,
+  ENCODE: Exit.usage,
+  BAD_METHOD: Exit.usage,
+  STOPPED: Exit.unavailable,
+  CLOSED: Exit.unavailable,
+  KILLED: Exit.unavailable,
+  LEADERSHIP_LOST: Exit.unavailable,
+  MEMBERS_BUSY: Exit.unavailable,
+  UNKNOWN_METHOD: Exit.refused,
+  HANDLER_FAILED: Exit.refused,
+  BAD_REPLY: Exit.refused,
+  ETCD: Exit.refused,
+  CLOCK_SKEW: Exit.node,
 };
+
+/** Only a message that quotes a huge input is longer than this. */
+const MAX_MESSAGE_LENGTH = 5000;
+const KEPT_LENGTH = 200;
+
+/** Cuts the middle out of a huge message. Its beginning names the input, and its end says what to do. */
+function shortened(message: string): string {
+  if (message.length <= MAX_MESSAGE_LENGTH) return message;
+  return `${message.slice(0, KEPT_LENGTH)} ... ${message.slice(-KEPT_LENGTH)}`;
+}
 
 /**
  * Runs a command. A KvraftError is printed, as JSON with `json`, and sets the exit code. Other errors are bugs and are
@@ -172,7 +195,8 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
     outside.setExitCode(await command());
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;
-    const { code, message } = error;
+    const { code } = error;
+    const message = shortened(error.message);
     const maybeApplied = (error as { maybeApplied?: boolean }).maybeApplied ?? false;
     if (json) {
       outside.out(visible(`${JSON.stringify({ error: { code, message, maybeApplied } })}\n`));

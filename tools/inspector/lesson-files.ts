@@ -1,11 +1,11 @@
 // Reads the visualizer's lessons (see lesson.ts) from files, and runs them in Node to check them for their authors.
 
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-import { parse, printParseErrorCode, type ParseError } from "jsonc-parser";
-
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
+import { readTextFile } from "../../runtime/input/files.js";
+import { JsonError, parseJson, TOO_DEEP } from "../../runtime/input/json.js";
 import { EventKind, type RunRecord } from "../../sim/internal.js";
 import { checkLesson, findStops, planOfLesson, type Lesson, type Stops } from "./lesson.js";
 import { Run } from "./page/run.js";
@@ -42,31 +42,20 @@ export function readLesson(nameOrFile: string): Lesson {
   }
   const file = isName ? `${shippedLessons()}${nameOrFile}${ENDING}` : nameOrFile;
   try {
-    return checkLesson(parseLesson(decodeText(readFileSync(file))));
+    return checkLesson(parseLesson(readTextFile(file)));
   } catch (error) {
     throw new InvalidArgumentError(`${file}: ${(error as Error).message}`);
   }
 }
 
-/** Decodes a text file without its byte order mark. The mark may select UTF-16, which Windows PowerShell writes. */
-export function decodeText(bytes: Uint8Array): string {
-  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes);
-}
-
 /** Parses JSON with comments and trailing commas. */
 export function parseLesson(text: string): unknown {
-  const errors: ParseError[] = [];
-  const value: unknown = parse(text, errors, { allowTrailingComma: true });
-  const [first] = errors;
-  if (first === undefined) return value;
-  const lines = text.slice(0, first.offset).split("\n");
-  const problem = printParseErrorCode(first.error)
-    .replace(/\B[A-Z]/g, " $&")
-    .toLowerCase();
-  const column = (lines.at(-1) as string).length + 1;
-  throw new InvalidArgumentError(
-    `line ${lines.length}, column ${column}: ${problem}; a lesson is JSON, with comments if you like`,
-  );
+  try {
+    return parseJson(text);
+  } catch (error) {
+    if (!(error instanceof JsonError) || error.problem === TOO_DEEP) throw error;
+    throw new InvalidArgumentError(`${error.message}; a lesson is JSON, with comments if you like`);
+  }
 }
 
 /** The result of running a lesson. */

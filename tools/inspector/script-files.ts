@@ -1,12 +1,13 @@
 // Reads the terminal demo's scripts. A script has the events of a lesson of the visualizer (see lesson.ts), either one
 // per line or in a lesson's JSON.
-import { readFileSync } from "node:fs";
 
-import { findNodeAtLocation, parseTree } from "jsonc-parser";
+import { createScanner, findNodeAtLocation, parseTree } from "jsonc-parser";
 
 import { integer, InvalidArgumentError, oneOf } from "../../runtime/index.js";
+import { readBytes } from "../../runtime/input/files.js";
+import { decodeText } from "../../runtime/input/text.js";
 import { ENGINE_NAMES, type Intervention, type Plan } from "../sweep/index.js";
-import { decodeText, parseLesson } from "./lesson-files.js";
+import { parseLesson } from "./lesson-files.js";
 import {
   checkScenario,
   LATEST_EVENT_MS,
@@ -36,6 +37,7 @@ const DEFAULT_SERVERS = 3;
 /** An event without a time comes this long after the previous one. */
 const DEFAULT_GAP_MS = 1000;
 
+const MAX_LINE_LENGTH = 1000;
 const LINE_BREAK = /\r\n?|\n/;
 /** Two slashes inside a key begin no comment. */
 const COMMENT = /#.*|(?<! (?:puts|appends|reads|gets|deletes)\s+\S+)\/\/.*/;
@@ -48,7 +50,7 @@ const TIMED_EVENT = /^(\d+(?:\.\d+)?) ?(ms|s)?:? (.+)$/;
  */
 export function readScript(file: string, servers?: number): ScriptPlan {
   try {
-    return parseScript(readFileSync(file), servers);
+    return parseScript(readBytes(file), servers);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     const isAbsent = code === "ENOENT" || code === "EISDIR";
@@ -61,8 +63,7 @@ export function readScript(file: string, servers?: number): ScriptPlan {
 /** Like `readScript`, for the contents of a file. */
 export function parseScript(bytes: Uint8Array, servers?: number): ScriptPlan {
   const text = decodeText(bytes);
-  const isJson = /^\s*\{/.test(text.replaceAll(/\/\/.*|\/\*[^]*?\*\//g, ""));
-  const { scenario, lines } = isJson ? parseJson(text) : parseLines(text);
+  const { scenario, lines } = isJson(text) ? parseJson(text) : parseLines(text);
   if (scenario.sharded === true) throw new InvalidArgumentError("the demo has no shards; open this with `kvraft play`");
   if (lines.length === 0) throw new InvalidArgumentError('nothing happens; add an event such as "300 c0 puts x 1"');
   const sized = { ...scenario, servers: integer(1, MOST_SERVERS)(servers ?? scenario.servers, "--servers") };
@@ -101,11 +102,23 @@ function placeIn({ lines }: Source): (index: number) => string {
   return (index) => `line ${lines[index]}`;
 }
 
+/** Whether a brace comes first, apart from comments. */
+function isJson(text: string): boolean {
+  const scanner = createScanner(text, /* ignoreTrivia */ true);
+  scanner.scan();
+  return text[scanner.getTokenOffset()] === "{";
+}
+
 function parseJson(text: string): Source {
   const scenario = checkScenario(parseLesson(text), "");
   const root = parseTree(text);
   const events = (root && findNodeAtLocation(root, ["happens"])?.children) ?? [];
-  return { scenario, lines: events.map(({ offset }) => text.slice(0, offset).split(LINE_BREAK).length) };
+  let line = 1;
+  const lines = events.map(({ offset }, i) => {
+    line += text.slice(events[i - 1]?.offset, offset).split(LINE_BREAK).length - 1;
+    return line;
+  });
+  return { scenario, lines };
 }
 
 function parseLines(text: string): Source {
@@ -113,9 +126,12 @@ function parseLines(text: string): Source {
   const happens: ScriptEvent[] = [];
   const lines: number[] = [];
   for (const [index, written] of text.split(LINE_BREAK).entries()) {
+    const place = `line ${index + 1}`;
+    if (written.length > MAX_LINE_LENGTH) {
+      throw new InvalidArgumentError(`${place} has more than ${MAX_LINE_LENGTH} characters; write one event on each`);
+    }
     const line = written.replace(COMMENT, "").trim().replaceAll(/\s+/g, " ");
     if (line === "") continue;
-    const place = `line ${index + 1}`;
     const [, name, value = ""] = SETTING.exec(line) ?? [];
     if (name === "engine") {
       settings.engine = oneOf(ENGINE_NAMES)(value, `${place}: engine`);

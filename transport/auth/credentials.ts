@@ -128,17 +128,10 @@ export function checkSecret(secret: Secret): void {
   }
 }
 
-const ASCII_TEXT = /^[\t-~]+$/;
-/**
- * Matches ASCII text that was saved as UTF-16 and read as UTF-8: a garbled byte order mark, and a zero beside each
- * character.
- */
-const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
-
 /**
  * Returns the spellings of a secret: the variants that a node accepts as the same secret. They are the secret as given,
- * with or without a line end, and as read from a UTF-16 file. They arise because a secret keeps its line end in an
- * environment variable but not in a file, and because a file in UTF-16 is read as UTF-8.
+ * and with or without a line end. They arise because a secret keeps its line end in an environment variable but not in
+ * a file.
  *
  * A caller does not normalize its secret, because older nodes accept only the exact one, and because users' secrets
  * derive from it.
@@ -146,9 +139,7 @@ const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
   if (typeof secret !== "string") return [secret];
   const line = lineOf(secret);
-  const lines = [line, `${line}\n`, `${line}\r\n`];
-  const fromUtf16 = ASCII_TEXT.test(line) ? lines.flatMap(misreadings) : [];
-  const distinct = new Set([secret, ...lines, `${line}\r`, ...fromUtf16]);
+  const distinct = new Set([secret, line, `${line}\n`, `${line}\r\n`, `${line}\r`]);
   return [...distinct];
 }
 
@@ -170,19 +161,7 @@ export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
 
 /** Returns the text that all spellings of a secret have in common. */
 export function lineOf(secret: string): string {
-  const text = MISREAD_UTF16.test(secret) ? secret.replace(/[\ufffd\0]/g, "") : secret;
-  return text.replace(/[\r\n]+$/, "");
-}
-
-/**
- * Returns what a secret file yields if it holds `text` in UTF-16: in either byte order, with or without a byte order
- * mark.
- */
-function misreadings(text: string): string[] {
-  const files = [text, `\ufeff${text}`].map((each) => Buffer.from(each, "utf16le"));
-  // The bytes are little-endian until `swap16` turns them big-endian in place. A secret is trimmed when it is read from
-  // a file, so these are trimmed too.
-  return files.flatMap((bytes) => [bytes.toString().trim(), bytes.swap16().toString().trim()]);
+  return secret.replace(/[\r\n]+$/, "");
 }
 
 // ---- users' secrets -------------------------------------------------------------------------------------------------

@@ -65,11 +65,21 @@ export class UserPasswords {
  * `withClientSecret`, the key also changes when the client secret does.
  */
 export function deriveKey(secret: Secret, purpose: string, withClientSecret = false): Buffer {
-  const plain = (bytes: Bytes): Bytes => (typeof bytes === "string" ? lineOf(bytes) : bytes);
   const own = secretOfNodes(secret);
+  const ofClients = secretOfClients(secret);
   // If the two secrets differ only in spelling, such as a line end, clients know the plain form. So use the exact one.
-  const hmac = createHmac("sha256", nodeSpellings(secret).length === 1 ? own : plain(own)).update(
-    `key for ${purpose}\n`,
-  );
-  return (withClientSecret ? hmac.update(plain(secretOfClients(secret))) : hmac).digest();
+  const isPlainKnown = own !== ofClients && plainOf(own) === plainOf(ofClients);
+  const hmac = createHmac("sha256", isPlainKnown ? own : plainOf(own)).update(`key for ${purpose}\n`);
+  return (withClientSecret ? hmac.update(plainOf(ofClients)) : hmac).digest();
+}
+
+/** Matches the secret that a file in UTF-16 yields: a garbled byte order mark, and a zero beside each character. */
+const FROM_UTF16_FILE = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
+
+/**
+ * Returns the form of a secret that keys derive from. It must never change, because stored data is sealed with them.
+ */
+function plainOf(secret: Bytes): Bytes {
+  if (typeof secret !== "string") return secret;
+  return lineOf(FROM_UTF16_FILE.test(secret) ? secret.replace(/[\ufffd\0]/g, "") : secret);
 }

@@ -1,4 +1,5 @@
 import { execFileSync } from "node:child_process";
+import { Readable } from "node:stream";
 
 import { main } from "../../../tools/cli/main.js";
 import { stallFreeRuntime } from "./stalls.js";
@@ -21,7 +22,7 @@ export async function kvraft(
     out: (text) => (outcome.out += text),
     outBytes: (bytes) => (outcome.out += Buffer.from(bytes).toString("latin1")),
     err: (text) => (outcome.err += text),
-    input: () => Promise.resolve(input),
+    input: () => Readable.from([input]),
     isTerminal,
     runtime: stallFreeRuntime(),
     setExitCode: (code) => (outcome.code = code),

@@ -17,6 +17,8 @@ const REAL_RUNTIME = [
   "runtime/memory/heap-guard.ts",
   "runtime/lazy-builtins.ts",
   "runtime/retrying-fs.ts",
+  "runtime/input/files.ts",
+  "runtime/input/text.ts",
 ];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 

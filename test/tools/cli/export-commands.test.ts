@@ -173,6 +173,21 @@ test.each([
   expect(await parse(input)).toEqual([{ key: "é", value: "1", line: 2 }]);
 });
 
+test.each([
+  ["Latin-1", Buffer.from(EXPORT, "latin1"), "line 2: it is not UTF-8 text"],
+  ["half of a surrogate pair", Buffer.from(WINDOWS.replace("é", "\ud800"), "utf16le"), "line 2: it is not UTF-16LE"],
+  ["UTF-16 without a byte order mark", Buffer.from(EXPORT, "utf16le"), "line 1: it has a NUL character"],
+  ["half of a character at its end", Buffer.concat([Buffer.from(EXPORT), Buffer.of(0xc3)]), "line 4: it is not UTF-8"],
+  ["no end mark", EXPORT.replace(/\{"end.*\n/, ""), "line 2: the export is cut off"],
+])("an export with %s is refused with its line", async (_, input, message) => {
+  await expect(parse(input)).rejects.toThrow(message);
+});
+
+test("a string may hold what would be a mistake outside of it", async () => {
+  const value = `\\",} // # ${"[".repeat(200)}`;
+  expect(await parse(JSON.stringify({ key: "a", value }))).toMatchObject([{ value }]);
+});
+
 test("CR line ends are named, but a CR within an object is white space", async () => {
   await expect(parse(EXPORT.replaceAll("\n", "\r"))).rejects.toThrow(/line 1: its lines end with CR alone; .*tr '/);
   expect(await parse('{"key":"a",\r"value":"1"}\r')).toMatchObject([{ key: "a" }]);
@@ -194,7 +209,13 @@ test("an export that is cut off anywhere is refused", async () => {
 test.each([
   ["[]", "not an object"],
   [JSON.stringify([{ key: "a", value: "MQ==" }], null, 2), "it begins an array"],
-  [JSON.stringify([{ key: "a", value: "MQ==" }]), 'rename "value" to "base64"'],
+  [JSON.stringify([{ key: "a", value: "MQ==" }]), "text in base64, .*@base64d"],
+  ["# keys", "it has a comment"],
+  ['{"key":"a","value":"//"} // the first', "it has a comment"],
+  ['{"key":"a", /* text */ "value":""}', "it has a comment"],
+  ['{"key":"a","value":"", }', "it has a trailing comma"],
+  ['{"key":"a","value":""},', "it has a trailing comma"],
+  ['{"key":"a",', "or is cut off"],
   [JSON.stringify({ entries: [] }, null, 2), "indented object; put each object on one line"],
   ['{"key":"a"}', 'one of "value" and "base64"'],
   ['{"key":"a","value":1}', '"value" is not a string'],

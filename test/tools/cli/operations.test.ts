@@ -1,12 +1,13 @@
 import { Command } from "commander";
 import { describe, expect, test } from "vitest";
 
+import { KvraftError } from "../../../runtime/index.js";
 import { isFlag, sourcesOf, withDeprecatedNames } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { startNode } from "../../../server/index.js";
 import { NodeMetrics } from "../../../server/monitoring/metrics.js";
 import { addCommands } from "../../../tools/cli/index.js";
-import { EXIT_OF, processOutside } from "../../../tools/cli/outside.js";
+import { Exit, EXIT_OF, processOutside, run } from "../../../tools/cli/outside.js";
 import { transportLimits } from "../../../transport/index.js";
 import { bare, documented, readText, ROOT, tableOf, withTable } from "../../harness/documents.js";
 import { scratch } from "../../harness/process/nodes.js";
@@ -105,5 +106,21 @@ describe("docs/reference", () => {
       .map(([code]) => bare(code as string).replace(" †", ""));
     expect(new Set(codes).size).toBe(codes.length);
     expect(Object.keys(EXIT_OF).filter((code) => !codes.includes(code))).toEqual([]);
+  });
+
+  test("has no error code of the store that exits as a bug", async () => {
+    const sections = reference("errors")
+      .split("\n## ")
+      .filter((section) => !section.startsWith("Simulation"));
+    const bugs: string[] = [];
+    for (const [cell] of sections.flatMap((section) => tableOf(section, "code"))) {
+      const code = bare(cell as string).replace(" †", "");
+      const setExitCode = (exitCode: number): void => void (exitCode === Exit.bug && bugs.push(code));
+      await run({ ...processOutside, err: () => {}, setExitCode }, false, () =>
+        Promise.reject(new KvraftError(code, "")),
+      );
+    }
+    // A failed internal check is a bug, and so is a command that misuses Raft's channel.
+    expect(bugs).toEqual(["INVARIANT", "APPLYCH_TAKEN", "APPLYCH_BUSY"]);
   });
 });

@@ -12,7 +12,6 @@ import { combine, readConfigFile, unknownVariables } from "../../../server/confi
 import { commandFirst } from "../../../tools/cli/index.js";
 import { duration, size } from "../../../tools/cli/options.js";
 import { parseOptions } from "../../../tools/demo/options.js";
-import { spellingsOf } from "../../../transport/auth/credentials.js";
 import { randomUserSecret } from "../../../transport/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
@@ -136,27 +135,38 @@ describe("spelling", () => {
 });
 
 describe("files", () => {
-  const encodings = (text: string): Buffer[] => [
-    ...[text, `\ufeff${text}`].flatMap((each) => [Buffer.from(each, "utf16le"), Buffer.from(each, "utf16le").swap16()]),
-    Buffer.from(`\ufeff${text}`),
-  ];
+  const utf16 = (text: string): Buffer[] => [Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()];
+  const marked = (text: string): Buffer[] => [...utf16(`\ufeff${text}`), Buffer.from(`\ufeff${text}`)];
 
-  test("secrets and configurations may be UTF-16, and have a byte order mark or $schema", () => {
-    for (const bytes of encodings(`${SECRET}\r\n`)) {
-      const { secret } = resolveNode({ ...base, secretFile: fileWith(bytes) });
-      // Nodes of the last release use the undecoded bytes, and accept nothing else.
-      expect(secret).toBe(bytes.toString().trim());
-      expect(spellingsOf(SECRET)).toContain(secret);
-      expect(spellingsOf(secret as string)).toContain(SECRET);
-    }
+  test("users' secrets and configurations may have a byte order mark or $schema", () => {
     const ofUser = randomUserSecret(realRuntime(), "web", SECRET).secret;
-    for (const bytes of encodings(`${ofUser}\r\n`)) {
+    for (const bytes of marked(`${ofUser}\r\n`)) {
       expect(resolveCluster({ nodes: base.nodes, secretFile: fileWith(bytes) }).secret).toBe(ofUser);
     }
-    for (const bytes of encodings('{ "$schema": "x", "myid": 1 }\r\n')) {
+    for (const bytes of marked('{ "$schema": "x", "myid": 1 }\r\n')) {
       expect(readConfigFile(fileWith(bytes))).toEqual({ myid: 1 });
     }
     expect(resolveNode({ ...base, $schema: "x" }).myid).toBe(1);
+  });
+
+  test("the file of a shared secret is neither decoded nor refused, so it yields the key of earlier releases", () => {
+    const binary = Buffer.from(Array.from({ length: 32 }, (_, i) => 255 - 8 * i));
+    const large = Buffer.alloc(5 << 20, "x");
+    for (const bytes of [...marked(`${SECRET}\r\n`), ...utf16(SECRET), binary, large]) {
+      expect(resolveNode({ ...base, secretFile: fileWith(bytes) }).secret === bytes.toString().trim()).toBe(true);
+    }
+    for (const blank of marked("\r\n")) {
+      expect(() => resolveNode({ ...base, secretFile: fileWith(blank) })).toThrow("names an empty file");
+    }
+  });
+
+  test("a configuration that is not valid text is refused with the cause", () => {
+    const text = '{ "dataDir": "café" }';
+    expect(() => readConfigFile(fileWith(Buffer.from(text, "latin1")))).toThrow("it is not UTF-8 text; save it");
+    expect(() => readConfigFile(fileWith(Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, -1)))).toThrow("UTF-16LE");
+    for (const bytes of utf16('{ "myid": 1 }')) {
+      expect(() => readConfigFile(fileWith(bytes))).toThrow("UTF-16 without a byte order mark");
+    }
   });
 
   test("a user's secret loses its line end, and a shared one keeps the bytes that running nodes use", () => {

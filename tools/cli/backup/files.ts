@@ -16,19 +16,6 @@ export const MAY_LACK_WRITES = "this backup is from one node's directory, so ack
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code ?? String(error);
 
-/** Streams a file, or standard input for "-". @throws InvalidArgumentError if it cannot be read. */
-export async function* fileBytes(file: string, { input, inputStream }: Outside): AsyncGenerator<Uint8Array> {
-  try {
-    if (file === "-") {
-      yield* inputStream?.() ?? [await input()];
-    } else {
-      yield* retrying.createReadStream(file, { highWaterMark: 1 << 20 });
-    }
-  } catch (error) {
-    throw new InvalidArgumentError(`${file} cannot be read (${codeOf(error)})`);
-  }
-}
-
 function outputFailed(name: string, cause: unknown, product: string): KvraftError {
   const what = `${name} cannot be written (${codeOf(cause)}), so the ${product} has failed`;
   const remedy = diagnosisOf(cause) ?? "check its destination";

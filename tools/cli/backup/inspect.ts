@@ -11,9 +11,10 @@ import { read } from "../../../server/identity/identity-file.js";
 import { formatInspection, nodeDisk } from "../../../storage/index.js";
 import { addCommand } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
+import { fileBytes } from "../input.js";
 import { ProgressBar } from "../progress.js";
 import { describeEtcdFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
-import { describeBackup, fileBytes } from "./files.js";
+import { describeBackup } from "./files.js";
 
 /** Adds `kvraft inspect`, which reads a backup or a data directory without modifying it. */
 export function inspectCommand(program: Command, outside: Outside): void {

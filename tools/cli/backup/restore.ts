@@ -162,7 +162,7 @@ async function* read(
 ): AsyncGenerator<Uint8Array> {
   let bytes = 0;
   try {
-    const source = file === "-" ? await inputOf(outside) : retrying.createReadStream(file, { highWaterMark: 1 << 20 });
+    const source = file === "-" ? outside.input() : retrying.createReadStream(file, { highWaterMark: 1 << 20 });
     // A pipe that stays open would keep the process alive after Ctrl-C.
     if (source instanceof Readable) addAbortSignal(signal, source);
     for await (const chunk of source) {
@@ -174,10 +174,6 @@ async function* read(
     throw new ConfigError("file", `the backup ${file} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
   bar.update(null, "writing the nodes");
-}
-
-async function inputOf(outside: Outside): Promise<AsyncIterable<Uint8Array> | Uint8Array[]> {
-  return outside.inputStream?.() ?? [await outside.input()];
 }
 
 function describe(report: RestoreReport): string[] {

@@ -16,7 +16,7 @@ const FIXED = ["dataDir", "clusterId", "secret", "secretFile", "tls"];
 /** Returns the settings in a node's file that a rewrite keeps. @throws ConfigError if the file cannot be read. */
 export function keptSettingsIn(file: string): RawConfig {
   if (!existsSync(file)) return {};
-  const settings = readJsonFile(file, "configuration file", "");
+  const settings = readJsonFile(file, "configuration file", '"closeTimeout": "10s"');
   const isOwn = (name: string): boolean => PLANNED.includes(name) || OWN_PATHS[name]?.includes(settings[name]) === true;
   return Object.fromEntries(Object.entries(settings).filter(([name]) => !isOwn(name)));
 }

@@ -8,6 +8,7 @@ import { keyFromBytes, keyToBytes, type Value } from "../../../kvraft/internal.j
 import { formatTimeOfDay, InvalidArgumentError, isWellFormed, visible } from "../../../runtime/index.js";
 import { fieldOf } from "../keys/cells.js";
 import { decodeBytes } from "../value.js";
+import { objectOf, type Fields } from "./json-line.js";
 
 const FORMAT = 1;
 
@@ -35,8 +36,6 @@ export function recordLine({ key, value, expiresAtMs }: KeyRecord): string {
   const expiresAt = expiresAtMs === undefined ? undefined : formatTimeOfDay(expiresAtMs);
   return `${visible(JSON.stringify({ ...name, ...fieldOf(value), expiresAt }))}\n`;
 }
-
-type Fields = Readonly<Record<string, unknown>>;
 
 const FIELDS = ["key", "keyBase64", "value", "base64", "expiresAt", "ttlMs"];
 /**
@@ -105,31 +104,6 @@ export class RecordParser {
 }
 
 const shown = (value: unknown): string => JSON.stringify(value).slice(0, 60);
-
-function objectOf(text: string): Fields {
-  if (text === "{") {
-    throw new InvalidArgumentError('it begins an indented object; put each object on one line, as "jq -c ." does');
-  }
-  if (/^\[\s*(\{|$)/.test(text)) {
-    throw new InvalidArgumentError(
-      `it begins an array; put each object on one line, as "jq -c '.[]'" does. If the values are encoded, rename "value" to "base64"`,
-    );
-  }
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(text);
-  } catch {
-    if (text.includes("\r")) {
-      throw new InvalidArgumentError(
-        String.raw`its lines end with CR alone; convert them to LF, as "tr '\r' '\n'" does`,
-      );
-    }
-    // The parser's message would quote the line, which may hold a secret.
-    throw new InvalidArgumentError("it is not JSON, or is cut off; write one whole object on each line");
-  }
-  if (typeof parsed === "object" && parsed !== null && !Array.isArray(parsed)) return parsed as Fields;
-  throw new InvalidArgumentError('it is not an object; write one on each line, such as {"key":"a","value":"1"}');
-}
 
 function recordOf(fields: Fields): KeyRecord {
   const unknown = Object.keys(fields).find((name) => !FIELDS.includes(name) && !IGNORED.includes(name));

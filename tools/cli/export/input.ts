@@ -3,7 +3,7 @@
 import { stat } from "node:fs/promises";
 
 import { count } from "../../../server/monitoring/figures.js";
-import { fileBytes } from "../backup/files.js";
+import { fileBytes, nameOfInput } from "../input.js";
 import type { Outside } from "../outside.js";
 import { withProgress } from "../survey/reading.js";
 import { batchesOf } from "./batches.js";
@@ -22,7 +22,7 @@ export class ImportInput {
 
   /** `file` is a path, or "-" for standard input. */
   constructor(file: string, outside: Outside) {
-    this.name = file === "-" ? "standard input" : file;
+    this.name = nameOfInput(file);
     this.#file = file;
     this.#outside = outside;
     this.#unread = this.#read();

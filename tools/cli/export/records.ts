@@ -1,8 +1,8 @@
 // Reads the keys for `kvraft import` from a stream of bytes, and names the line of each error.
 
-import { isUtf8 } from "node:buffer";
-
 import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import { tooLarge } from "../../../runtime/input/files.js";
+import { decoderFor, type Decode } from "../../../runtime/input/text.js";
 import { MAGIC } from "../../../server/backup/format.js";
 import { isEtcdFile } from "../../../server/backup/source.js";
 import { RecordParser, type KeyRecord } from "./format.js";
@@ -13,7 +13,10 @@ export interface NumberedRecord extends KeyRecord {
 
 const NEWLINE = 0x0a;
 /** This holds the largest write even if JSON escapes each of its bytes. */
-const MAX_LINE_BYTES = 128 << 20;
+const MAX_LINE_LENGTH = 128 << 20;
+const ONE_KEY_PER_LINE = "write one key on each line, as an export does";
+/** This many bytes tell an encoding, a backup and a file of etcd. */
+const HEAD_BYTES = 64;
 
 /** Puts the file and line in front of an error's message, and keeps its code. */
 export function atLine(error: unknown, name: string, line: number): unknown {
@@ -23,27 +26,72 @@ export function atLine(error: unknown, name: string, line: number): unknown {
 
 /** `name` is that of the input, for errors. @throws InvalidArgumentError */
 export async function* recordsOf(chunks: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<NumberedRecord> {
-  const parser = new RecordParser();
-  let line = 0;
-  const located = <T>(work: () => T): T => {
-    try {
-      return work();
-    } catch (error) {
-      throw atLine(error, name, Math.max(line, 1));
-    }
-  };
-  for await (const lines of linesOf(asUtf8(chunks))) {
-    for (const bytes of lines) {
-      line++;
-      if (line === 1) refuseBackup(bytes, name);
-      for (const record of located(() => parser.parse(decodeLine(bytes)))) yield { ...record, line };
-    }
+  let reader: RecordReader | undefined;
+  for await (const chunk of withWholeHead(chunks)) {
+    if (reader === undefined) refuseBackup(chunk, name);
+    reader ??= new RecordReader(decoderFor(chunk), name);
+    for (const record of reader.read(chunk)) yield record;
   }
-  located(() => parser.finish());
+  yield* reader?.finish() ?? [];
 }
 
-function refuseBackup(head: Buffer, name: string): void {
-  const isBackup = head.subarray(0, MAGIC.length).equals(MAGIC);
+/** Splits the chunks of one input into lines, and parses those. */
+class RecordReader {
+  readonly #parser = new RecordParser();
+  readonly #decode: Decode;
+  readonly #name: string;
+  /** The number of the line that is being read, and what has arrived of it. */
+  #line = 1;
+  #text = "";
+
+  constructor(decode: Decode, name: string) {
+    this.#decode = decode;
+    this.#name = name;
+  }
+
+  /** Yields the keys of the lines that a chunk completes. */
+  *read(chunk: Uint8Array): Generator<NumberedRecord> {
+    try {
+      for (const piece of piecesOf(chunk)) {
+        for (const [i, part] of this.#decode(piece, /* isLast */ false).split("\n").entries()) {
+          if (i > 0) yield* this.#endLine();
+          this.#text += part;
+        }
+        if (this.#text.length > MAX_LINE_LENGTH) throw tooLarge(MAX_LINE_LENGTH, ONE_KEY_PER_LINE);
+      }
+    } catch (error) {
+      throw atLine(error, this.#name, this.#line);
+    }
+  }
+
+  /** Returns the keys of a last line that has no line end, and checks that the input may end here. */
+  finish(): NumberedRecord[] {
+    try {
+      this.#text += this.#decode(new Uint8Array(), /* isLast */ true);
+      // An error about the end names the last line that exists.
+      if (this.#text === "" && this.#line > 1) this.#line--;
+      const records = this.#parseLine();
+      this.#parser.finish();
+      return records;
+    } catch (error) {
+      throw atLine(error, this.#name, this.#line);
+    }
+  }
+
+  #endLine(): NumberedRecord[] {
+    const records = this.#parseLine();
+    this.#line++;
+    this.#text = "";
+    return records;
+  }
+
+  #parseLine(): NumberedRecord[] {
+    return this.#parser.parse(this.#text).map((record) => ({ ...record, line: this.#line }));
+  }
+}
+
+function refuseBackup(head: Uint8Array, name: string): void {
+  const isBackup = Buffer.compare(head.subarray(0, MAGIC.length), MAGIC) === 0;
   if (!isBackup && !isEtcdFile(head)) return;
   throw new InvalidArgumentError(
     `${name} is ${isBackup ? "a backup" : "a snapshot of etcd"}, not an export; ` +
@@ -52,52 +100,29 @@ function refuseBackup(head: Buffer, name: string): void {
   );
 }
 
-function decodeLine(line: Buffer): string {
-  if (line.length > MAX_LINE_BYTES) {
-    throw new InvalidArgumentError("it is too long; write one key on each line, as an export does");
+/** Cuts a chunk after each line feed. Decoded one by one, the pieces reveal the line of an invalid byte. */
+function* piecesOf(chunk: Uint8Array): Generator<Uint8Array> {
+  for (let start = 0; start < chunk.length;) {
+    const end = chunk.indexOf(NEWLINE, start) + 1 || chunk.length;
+    yield chunk.subarray(start, end);
+    start = end;
+    // In UTF-16LE, a zero completes the line feed.
+    if (chunk[start] === 0) yield chunk.subarray(start, ++start);
   }
-  if (isUtf8(line)) return line.toString();
-  throw new InvalidArgumentError("it is not UTF-8 text; unpack the file if it is compressed, or save it as UTF-8");
 }
 
-/**
- * Yields the lines that each chunk completes. It gives up on a line that exceeds the limit, and yields what it has of
- * that.
- */
-async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer[]> {
-  let parts: Buffer[] = [];
-  let length = 0;
+/** Yields at least one chunk. The first has `HEAD_BYTES`, or else all of the input. */
+async function* withWholeHead(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let head: Buffer | undefined = Buffer.alloc(0);
   for await (const chunk of chunks) {
-    const lines: Buffer[] = [];
-    let start = 0;
-    for (let end = chunk.indexOf(NEWLINE); end >= 0; end = chunk.indexOf(NEWLINE, start)) {
-      const last = chunk.subarray(start, end);
-      lines.push(parts.length === 0 ? last : Buffer.concat([...parts, last]));
-      parts = [];
-      length = 0;
-      start = end + 1;
+    if (head === undefined) {
+      yield chunk;
+      continue;
     }
-    yield lines;
-    parts.push(chunk.subarray(start));
-    length += chunk.length - start;
-    if (length > MAX_LINE_BYTES) break;
+    head = Buffer.concat([head, chunk]);
+    if (head.length < HEAD_BYTES) continue;
+    yield head;
+    head = undefined;
   }
-  if (length > 0) yield [Buffer.concat(parts)];
-}
-
-/** Converts UTF-16, which Windows PowerShell writes with `>`. It begins with a byte order mark. */
-async function* asUtf8(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
-  // Undefined before the first byte, and null if the input is UTF-8.
-  let decoder: InstanceType<typeof TextDecoder> | null | undefined;
-  for await (const chunk of chunks) {
-    if (chunk.length === 0) continue;
-    // Neither byte occurs in UTF-8, so the first one decides.
-    if (decoder === undefined) {
-      decoder =
-        chunk[0] === 0xff ? new TextDecoder("utf-16le") : chunk[0] === 0xfe ? new TextDecoder("utf-16be") : null;
-    }
-    yield decoder === null
-      ? Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
-      : Buffer.from(decoder.decode(chunk, { stream: true }));
-  }
+  if (head !== undefined) yield head;
 }

@@ -18,7 +18,7 @@ export function parseEdn(text: string): unknown {
 const END = ":_";
 
 /** Matches a string or regular expression, a character, a comment, or one of Clojure's special numbers. */
-const TOKEN = /#?"[^"\\]*(?:\\.[^"\\]*)*"|\\.|;[^\n]*|##(?:NaN|-?Inf)/gs;
+const TOKEN = /#?"[^"\\]*(?:\\.[^"\\]*)*"|\\.|;[^\r\n]*|##(?:NaN|-?Inf)/gs;
 
 /**
  * Rewrites what Clojure prints and the parser misreads. It takes `##NaN` for a tag, refuses the escapes of a regular
@@ -38,12 +38,32 @@ function toJson(value: unknown): unknown {
   if (typeof value === "bigint") return Number(value);
   if (typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return value.map(toJson);
-  if (value instanceof Set) return { set: [...value].map((item) => JSON.stringify(toJson(item))).sort() };
-  if (value instanceof Map) {
-    const object: Record<string, unknown> = {};
-    for (const [key, item] of value) object[typeof key === "string" ? key : JSON.stringify(toJson(key))] = toJson(item);
-    return object;
-  }
+  if (value instanceof Set) return { "#set": sorted([...value].map(toJson)) };
+  if (value instanceof Map) return objectOf(value);
   if ("sym" in value) return value.sym;
   return "val" in value ? toJson(value.val) : JSON.stringify(value);
+}
+
+/**
+ * Converts a map. A key that is a collection stays data, in a list of pairs. As a name it would be JSON text, whose
+ * escapes double with each level.
+ */
+function objectOf(map: ReadonlyMap<unknown, unknown>): Record<string, unknown> {
+  const object: Record<string, unknown> = {};
+  const pairs: unknown[] = [];
+  for (const [given, item] of map) {
+    const key = toJson(given);
+    if (typeof key === "object" && key !== null) {
+      pairs.push([key, toJson(item)]);
+    } else {
+      object[typeof given === "string" ? given : JSON.stringify(key)] = toJson(item);
+    }
+  }
+  return pairs.length === 0 ? object : { ...object, "#pairs": sorted(pairs) };
+}
+
+/** Sorts values by their JSON text. */
+function sorted(values: readonly unknown[]): unknown[] {
+  const texts = values.map((value) => ({ value, text: JSON.stringify(value) }));
+  return texts.sort((a, b) => (a.text < b.text ? -1 : 1)).map(({ value }) => value);
 }

@@ -1,6 +1,7 @@
 // Checks a parsed history file for linearizability, for `kvraft check`, and words the result in terms of the file's
 // lines and the command's flags.
 
+import { JsonError, parseJson, TOO_DEEP } from "../../../runtime/input/json.js";
 import { checkLinearizable, HistoryError } from "../../../sim/internal.js";
 import type { CheckOptions, CheckResult, HistoryEvent } from "../../../sim/internal.js";
 import type { HistoryFile } from "./entries.js";
@@ -95,9 +96,13 @@ function judgeJepsen(
 /** Parses a flag's value as JSON or nil. Anything else is a string. */
 function parseValue(text: string | undefined): unknown {
   if (text === undefined) return undefined;
+  if (text === "nil") return null;
   try {
-    return text === "nil" ? null : JSON.parse(text);
-  } catch {
+    // `parseJson` limits the nesting, but would take the end of `1//2` for a comment.
+    parseJson(text);
+    return JSON.parse(text);
+  } catch (error) {
+    if (error instanceof JsonError && error.problem === TOO_DEEP) throw new HistoryError(`--initial: ${TOO_DEEP}`);
     return text;
   }
 }

@@ -23,7 +23,8 @@ import {
   visible,
   visibleJson,
 } from "../../../runtime/index.js";
-import { decodeText } from "../../../server/config/typed-files.js";
+import { decodeText } from "../../../runtime/input/text.js";
+import { inputError, linesIn, nameOfInput, readInput, STDIN, type InputLimit } from "../input.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
 import { reportAs, type CommandResult } from "../options.js";
 import { addStoreActions, storeFlags, withStore, type StoreContext } from "../store-options.js";
@@ -265,6 +266,9 @@ const changeOf = (change: Change): object =>
 
 // ---- txn ------------------------------------------------------------------------------------------------------------
 
+/** This holds the largest transaction even in hex. */
+const TXN_LIMIT: InputLimit = { maxBytes: 64 << 20, advice: "split it into several transactions" };
+
 function addTxnCommand(program: Command, outside: Outside): void {
   // The negative result goes to standard output, because it has the values that the "else" operations have read.
   const add = addStoreActions(program, outside, outside.out, mayCreateStore);
@@ -280,12 +284,12 @@ function mayCreateStore({ steps, otherwise }: Parsed): boolean {
 /** Parses the arguments or, if there are none, the lines of standard input. */
 async function readTransaction(args: readonly string[], outside: Outside): Promise<Parsed> {
   if (args.length > 0) return parseTransaction(await requireUtf8(args));
-  const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
-  const bad = lines.findIndex((line) => line.includes("\uFFFD"));
-  if (bad >= 0) {
-    throw new InvalidArgumentError(`line ${bad + 1} of standard input is not UTF-8 text; save it as UTF-8`);
-  }
-  return parseTransaction(lines);
+  const text = await readInput(STDIN, outside, TXN_LIMIT)
+    .then(decodeText)
+    .catch((error: unknown) => {
+      throw inputError(nameOfInput(STDIN), error);
+    });
+  return parseTransaction(linesIn(text));
 }
 
 async function transact(

@@ -4,9 +4,10 @@
 //     then put stock 0
 //     else get sold
 
-import { MAX_TTL_MS } from "../../../kvraft/commands.js";
+import { MAX_TRANSACTION_OPS, MAX_TTL_MS } from "../../../kvraft/commands.js";
 import type { Comparison, TxnOp, Value } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, nearest } from "../../../runtime/index.js";
+import { endOfString } from "../input.js";
 import { duration } from "../options.js";
 import { decodeBytes } from "../value.js";
 
@@ -30,13 +31,13 @@ const STEPS = ["put", "append", "delete", "delete-range", "get"];
  * its first item. Lines before any keyword belong to "then".
  * @throws InvalidArgumentError naming the line
  */
-export function parseTransaction(lines: readonly string[]): Parsed {
+export function parseTransaction(lines: Iterable<string>): Parsed {
   const comparisons: Comparison[] = [];
   const steps: TxnOp[] = [];
   const otherwise: TxnOp[] = [];
   let section = "then";
   for (const line of lines) {
-    if (line.trimStart().startsWith("#")) continue;
+    if (!/^\s*[^#\s]/.test(line)) continue;
     const words = wordsOf(line);
     if (SECTIONS.includes(words[0]?.toLowerCase() ?? "")) section = (words.shift() as string).toLowerCase();
     if (words[0] === undefined) continue;
@@ -46,6 +47,9 @@ export function parseTransaction(lines: readonly string[]): Parsed {
     } else {
       (section === "then" ? steps : otherwise).push(stepOf(words, line));
     }
+    if (Math.max(comparisons.length, steps.length, otherwise.length) > MAX_TRANSACTION_OPS) {
+      throw new InvalidArgumentError(`"${section}" has more than ${MAX_TRANSACTION_OPS} lines; split the transaction`);
+    }
   }
   if (steps.length + otherwise.length === 0) {
     throw new InvalidArgumentError("the transaction has no operations; give lines like 'put KEY TEXT', or see --help");
@@ -53,15 +57,29 @@ export function parseTransaction(lines: readonly string[]): Parsed {
   return { comparisons, steps, otherwise };
 }
 
+/** No valid line has this many words, so further ones need not be read. */
+const MAX_WORDS = 10;
+
+/** Splits a line at spaces. A word in double quotes is a JSON string, and may have spaces. */
 function wordsOf(line: string): string[] {
-  return Array.from(line.matchAll(/"(?:[^"\\]|\\.)*"(?=\s|$)|\S+/g), ([word]) => {
-    if (!word.startsWith('"')) return word;
-    try {
-      return JSON.parse(word) as string;
-    } catch {
-      throw new InvalidArgumentError(`${line}: ${word} is not a valid JSON string`);
+  const words: string[] = [];
+  const bare = /\S+/g;
+  for (let match = bare.exec(line); match !== null && words.length < MAX_WORDS; match = bare.exec(line)) {
+    const [word] = match;
+    if (!word.startsWith('"')) {
+      words.push(word);
+      continue;
     }
-  });
+    // The word goes on to the first space after its closing quote.
+    bare.lastIndex = endOfString(line, match.index);
+    const quoted = bare.test(line) ? line.slice(match.index, bare.lastIndex) : word;
+    try {
+      words.push(JSON.parse(quoted) as string);
+    } catch {
+      throw new InvalidArgumentError(`${line}: ${quoted} is not a valid JSON string`);
+    }
+  }
+  return words;
 }
 
 /**

@@ -5,7 +5,8 @@
 import { boolean, integer, InvalidArgumentError, nonEmpty, setting } from "../../../runtime/index.js";
 import { MAX_FLOOR } from "../../../server/backup/floor.js";
 import type { AbandonReport, LostShard, ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
-import { describeShards, describeTime, fileBytes, MAY_LACK_WRITES } from "../backup/files.js";
+import { describeShards, describeTime, MAY_LACK_WRITES } from "../backup/files.js";
+import { fileBytes } from "../input.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import type { ClientContext, CommandResult } from "../options.js";

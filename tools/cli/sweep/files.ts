@@ -4,8 +4,8 @@
 import { join } from "node:path";
 
 import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
-import * as retrying from "../../../runtime/retrying-fs.js";
-import { decodeText } from "../../../server/config/typed-files.js";
+import { readTextFile } from "../../../runtime/input/files.js";
+import { parseJson } from "../../../runtime/input/json.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
 import { checkPlan, type Outcome, type Plan } from "../../sweep/index.js";
@@ -43,7 +43,7 @@ export function seedOf(source: string): number | null {
 export function readPlanFile<P>(source: string, check: (value: unknown) => P): P {
   let plan: unknown;
   try {
-    plan = JSON.parse(decodeText(retrying.readFileSync(source)));
+    plan = parseJson(readTextFile(source));
   } catch (cause) {
     throw new InvalidArgumentError(`${source} is neither a seed nor a file with a plan (${(cause as Error).message})`);
   }

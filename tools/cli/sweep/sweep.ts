@@ -23,9 +23,9 @@ import {
   setting,
   shell,
 } from "../../../runtime/index.js";
+import { readTextFile } from "../../../runtime/input/files.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import type { Resolved } from "../../../runtime/index.js";
-import { decodeText } from "../../../server/config/typed-files.js";
 import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
 import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../../sweep/index.js";
 import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, SWEEP_MODES } from "../../sweep/runner/index.js";
@@ -314,7 +314,7 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
 function readSeedList(file: string, flags: SweepFlags): number[] {
   let text: string;
   try {
-    text = decodeText(retrying.readFileSync(file));
+    text = readTextFile(file);
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
   }

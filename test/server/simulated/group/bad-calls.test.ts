@@ -110,7 +110,7 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
     ],
     ["is too new", { fault: "too new" }, failure("VERSION_TOO_LOW", /needs state machine version 2/)],
     ["is no plain data", { at: new Date(0) }, failure("ENCODE", /instance of Date/)],
-    ["is nested too deeply only within its request", nested(99), failure("ENCODE", /nested more than/)],
+    ["is nested too deeply", nested(99), { code: "ENCODE", message: expect.stringMatching(/more than 98 levels/) }],
     ["is null", null, { code: "INVALID_ARGUMENT" }],
     ...(isRemote ? [["has too many values", zeros(180_000), failure("ENCODE", TOO_MANY)]] : []),
   ])("a command that %s fails alone", (_, bad, expected) =>
@@ -134,7 +134,7 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
     ["query throws for", { fault: "query" }, "HANDLER_FAILED"],
     ["has an answer that is no plain data", { fault: "answer" }, "HANDLER_FAILED"],
     ["is no plain data", { at: new Date(0) }, "ENCODE"],
-    ...(place === "leader" ? [] : [["is nested too deeply only within its request", nested(99), "ENCODE"]]),
+    ["is nested too deeply", nested(99), "ENCODE"],
     ...(isRemote ? [["has too many values", zeros(180_000), "ENCODE"]] : []),
   ])("a query that %s fails alone", (_, bad, code) =>
     withClient(place, async (client) => {
@@ -152,6 +152,12 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
     }),
   );
 
+  test("a command and a query may have the 98 levels that the error names", () =>
+    withClient(place, async (client) => {
+      expect(await client.submit(nested(98))).toBe(2);
+      expect(await client.query(nested(97))).toEqual(nested(98));
+    }));
+
   test("bad commands fail alone among pipelined requests", () =>
     withClient(
       place,
@@ -167,6 +173,21 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
       { conditions: { delayMs: [20, 30] } },
     ));
 });
+
+test("with sizeOf, a command that is nested too deeply only within its request fails alone", () =>
+  withClient(
+    "other process",
+    async (client) => {
+      const { results, error } = await amongGoodCalls(
+        (command, options) => client.submit(command, options),
+        nested(99),
+      );
+      expect(error).toMatchObject(failure("ENCODE", /nested more than/));
+      expect(results).toEqual(times(20, (i) => i + 2));
+    },
+    {},
+    { sizeOf: () => 10 },
+  ));
 
 test("commands that have too many values only together are all applied", () =>
   withClient(
