@@ -33,10 +33,11 @@ function heapOfSize(size: number): () => void {
   let seq = 0;
   // Precompute timer-like delays, so that the measured part needs no random numbers.
   const spread = Array.from({ length: 1024 }, (_, i) => ((i * 2654435761) % 1000) + 1);
-  for (let i = 0; i < size; i++) heap.push({ time: spread[i & 1023] ?? 0, seq: seq++, depth: 0, fn: doNothing });
+  const push = (time: number): void => heap.push({ time, seq: seq++, depth: 0, fn: doNothing, heapIndex: -1 });
+  for (let i = 0; i < size; i++) push(spread[i & 1023] ?? 0);
   return () => {
     const event = heap.pop();
-    if (event) heap.push({ time: event.time + (spread[seq & 1023] ?? 0), seq: seq++, depth: 0, fn: doNothing });
+    if (event) push(event.time + (spread[seq & 1023] ?? 0));
   };
 }
 

@@ -43,7 +43,7 @@ export class VirtualClock implements Clock {
       depth = this.#depth + 1;
       if (depth > MAX_INSTANT_CHAIN) time += Math.min(1, (depth - MAX_INSTANT_CHAIN) / this.#rampEvents);
     }
-    const event: SimEvent = { time, seq: this.#seq++, depth, fn };
+    const event: SimEvent = { time, seq: this.#seq++, depth, fn, heapIndex: -1 };
     // A timer at Infinity never fires, and must not keep alive a simulation that waits for nothing else.
     if (!this.#stopped && time < Infinity) {
       this.heap.push(event);

@@ -1,5 +1,7 @@
+import { Heap, type HeapElement } from "../runtime/index.js";
+
 /** A scheduled event. `seq` numbers all events of a simulation in the order in which they were scheduled. */
-export interface SimEvent {
+export interface SimEvent extends HeapElement {
   time: number;
   readonly seq: number;
   /** The length of the chain of zero-delay events that led to this one. */
@@ -8,32 +10,26 @@ export interface SimEvent {
   fn: (() => void) | null;
 }
 
-function isBefore(a: SimEvent, b: SimEvent): boolean {
-  return a.time < b.time || (a.time === b.time && a.seq < b.seq);
-}
+const newHeap = (): Heap<SimEvent> => new Heap((a, b) => a.seq < b.seq);
 
 /**
  * A binary heap of events by (time, seq), with lazy deletion: cleared events stay until popped, or until they are the
  * majority.
  */
 export class EventHeap {
-  #events: SimEvent[] = [];
+  #events = newHeap();
   #cleared = 0;
 
   push(event: SimEvent): void {
-    const events = this.#events;
-    events.push(event);
-    siftUp(events, events.length - 1, event);
+    this.#events.set(event, event.time);
   }
 
   /** Takes out the first event that was not cleared. */
   pop(): SimEvent | undefined {
     for (;;) {
-      const events = this.#events;
-      const first = events[0];
+      const { first } = this.#events;
       if (first === undefined) return undefined;
-      const last = events.pop() as SimEvent;
-      if (events.length > 0) siftDown(events, 0, last);
+      this.#events.delete(first);
       if (first.fn !== null) return first;
       this.#cleared--;
     }
@@ -41,7 +37,7 @@ export class EventHeap {
 
   /** Returns the time of the first event, even if it is cleared, or NaN if the heap is empty. */
   nextTime(): number {
-    return this.#events[0]?.time ?? NaN;
+    return this.#events.first?.time ?? NaN;
   }
 
   /** Cancels an event that is in the heap. */
@@ -49,49 +45,17 @@ export class EventHeap {
     event.fn = null;
     this.#cleared++;
     // Most long timeouts are cleared before they fire. Without compaction, the heap would keep them until they are due.
-    if (this.#cleared > 1000 && this.#cleared * 2 > this.#events.length) this.#compact();
+    if (this.#cleared > 1000 && this.#cleared * 2 > this.#events.elements.length) this.#compact();
   }
 
   clearAll(): void {
-    this.#events = [];
+    this.#events = newHeap();
     this.#cleared = 0;
   }
 
   #compact(): void {
-    const events = this.#events.filter((event) => event.fn !== null);
-    for (let i = (events.length >> 1) - 1; i >= 0; i--) siftDown(events, i, events[i] as SimEvent);
-    this.#events = events;
-    this.#cleared = 0;
+    const live = this.#events.elements.filter((event) => event.fn !== null);
+    this.clearAll();
+    for (const event of live) this.push(event);
   }
-}
-
-function siftUp(events: SimEvent[], start: number, event: SimEvent): void {
-  let hole = start;
-  while (hole > 0) {
-    const parentIndex = (hole - 1) >> 1;
-    const parent = events[parentIndex] as SimEvent;
-    if (!isBefore(event, parent)) break;
-    events[hole] = parent;
-    hole = parentIndex;
-  }
-  events[hole] = event;
-}
-
-function siftDown(events: SimEvent[], start: number, event: SimEvent): void {
-  const length = events.length;
-  let hole = start;
-  for (;;) {
-    let childIndex = 2 * hole + 1;
-    if (childIndex >= length) break;
-    let child = events[childIndex] as SimEvent;
-    const right = events[childIndex + 1];
-    if (right !== undefined && isBefore(right, child)) {
-      child = right;
-      childIndex++;
-    }
-    if (!isBefore(child, event)) break;
-    events[hole] = child;
-    hole = childIndex;
-  }
-  events[hole] = event;
 }

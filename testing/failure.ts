@@ -4,7 +4,7 @@
 import { resolve } from "node:path";
 import { inspect, stripVTControlCharacters } from "node:util";
 
-import { KvraftError, shellVariables } from "../runtime/index.js";
+import { KvraftError, seconds, shellVariables } from "../runtime/index.js";
 import { inspectorHtml, type RunRecorder } from "../sim/internal.js";
 import { writeText } from "../sim/output/index.js";
 import type { LoggedFault } from "./fault-log.js";
@@ -42,7 +42,7 @@ export function divergenceError(first: Run, second: Run): SeedFailedError {
   const { seed } = first.plan;
   const describe = (run: Run): string => {
     const outcome = run.failure === undefined ? "passed" : `failed with ${errorLines(run)[0]}`;
-    return `${run.counts.calls} calls in ${seconds(run.report.virtualMs)}, hash ${run.report.traceHash}, ${outcome}`;
+    return `${run.counts.calls} calls in ${seconds(run.report.virtualMs)} s, hash ${run.report.traceHash}, ${outcome}`;
   };
   const headline = `seed ${seed} is not deterministic: it ran twice, and the runs differ`;
   const lines = [
@@ -74,7 +74,7 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
   const thrown = errorLines(run);
-  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
+  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)} s: ${thrown.join("\n  ")}`];
 
   const warnings = [...run.warnings].map((warning) => shortened(`Possible cause: ${warning}`));
   if (warnings.length > 0) {
@@ -142,7 +142,7 @@ function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
 
 /** Returns a line such as "1.200 s  server 2 crashes, for 0.500 s". */
 function describeFault(fault: LoggedFault): string {
-  const start = seconds(fault.fromMs).padStart(9);
+  const start = `${seconds(fault.fromMs)} s`.padStart(9);
   // Only the faults of `chaos` have numbers.
   const origin = fault.number === undefined ? " (by the test)" : "";
   return `${start}  ${fault.text}${describeLength(fault)}${origin}`;
@@ -150,7 +150,7 @@ function describeFault(fault: LoggedFault): string {
 
 function describeLength({ fromMs, toMs }: LoggedFault): string {
   if (toMs === undefined) return ", until the end";
-  return toMs === fromMs ? "" : `, for ${seconds(toMs - fromMs)}`;
+  return toMs === fromMs ? "" : `, for ${seconds(toMs - fromMs)} s`;
 }
 
 /** Returns the text of a run's error, as at most `max` lines. */
@@ -180,10 +180,6 @@ function describeTimeout({ waiting }: Run): string {
 
 function truncated(lines: string[], max: number): string[] {
   return lines.length <= max ? lines : [...lines.slice(0, max - 1), `... and ${lines.length - max + 1} more lines`];
-}
-
-function seconds(ms: number): string {
-  return `${(ms / 1000).toFixed(3)} s`;
 }
 
 /** The file's name holds the run's hash, so that two tests which fail with one seed keep their own pages. */

@@ -7,15 +7,15 @@
 //
 // A lease that is due moves from its queue to `ending`, and stays there while its expiry is in flight.
 
+import { Heap } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases/leases.js";
 import { isPackedLease, type TtlLeases } from "../store/leases/ttl-leases.js";
-import { DeadlineHeap } from "./deadline-heap.js";
 
 export class Deadlines {
   /** The leases whose expiry has been proposed, with their deadlines. */
   readonly ending = new Map<Int64, number>();
-  readonly #heap = new DeadlineHeap();
+  readonly #heap = new Heap<Granted>();
   readonly #ttls: () => TtlLeases;
   readonly #ttlOrigin: () => number;
 
@@ -27,7 +27,7 @@ export class Deadlines {
 
   /** No deadline is earlier than this, which is Infinity if there is none. */
   get next(): number {
-    return Math.min(this.#heap.earliestTime, this.#nextTtl);
+    return Math.min(this.#heap.lowest, this.#nextTtl);
   }
 
   get #nextTtl(): number {
@@ -36,7 +36,7 @@ export class Deadlines {
 
   /** Like `next`, among the TTLs of keys and those other leases that pass `test`. */
   nextOf(test: (lease: Granted) => boolean): number {
-    return Math.min(this.#heap.earliestTimeOf(test), this.#nextTtl);
+    return Math.min(this.#heap.lowestOf(test), this.#nextTtl);
   }
 
   get(lease: Granted): number | undefined {
@@ -78,8 +78,8 @@ export class Deadlines {
     // due, so the steps need a limit of their own.
     const maxSteps = maxKeys;
     for (let steps = 0; steps < maxSteps && this.next <= nowMs; steps++) {
-      if (this.#heap.earliestTime <= this.#nextTtl) {
-        moveToEnding(this.#heap.earliestLease as Granted);
+      if (this.#heap.lowest <= this.#nextTtl) {
+        moveToEnding(this.#heap.first as Granted);
       } else {
         const ttlClockMs = nowMs - this.#ttlOrigin();
         // The earliest TTL is due, but after a rounding error `ttlClockMs` could fall just short of its end.

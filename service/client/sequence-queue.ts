@@ -1,3 +1,5 @@
+import { Heap } from "../../runtime/index.js";
+
 /** An element of a `SequenceQueue`. */
 export interface Sequenced {
   readonly sequence: number;
@@ -15,27 +17,26 @@ export interface Sequenced {
 export class SequenceQueue<T extends Sequenced> {
   #head: T | undefined;
   #tail: T | undefined;
-  #heap: T[] | undefined;
+  #heap: Heap<T> | undefined;
 
   /** The element with the lowest sequence number. */
   get first(): T | undefined {
     const head = this.#head;
-    const top = this.#heap?.[0];
+    const top = this.#heap?.first;
     return top !== undefined && (head === undefined || top.sequence < head.sequence) ? top : head;
   }
 
   /** Yields the elements in any order. */
   *[Symbol.iterator](): Generator<T> {
     for (let element = this.#head; element !== undefined; element = element.next) yield element;
-    yield* this.#heap ?? [];
+    yield* this.#heap?.elements ?? [];
   }
 
   add(element: T): void {
     const tail = this.#tail;
     if (tail !== undefined && element.sequence < tail.sequence) {
-      this.#heap ??= [];
-      this.#heap.push(element);
-      this.#sift(element, this.#heap.length - 1);
+      this.#heap ??= new Heap();
+      this.#heap.set(element, element.sequence);
       return;
     }
 
@@ -54,8 +55,7 @@ export class SequenceQueue<T extends Sequenced> {
   remove(element: T): void {
     const { previous, next, heapIndex } = element;
     if (heapIndex >= 0) {
-      const last = this.#heap?.pop() as T;
-      if (last !== element) this.#sift(last, heapIndex);
+      this.#heap?.delete(element);
       return;
     }
 
@@ -70,41 +70,5 @@ export class SequenceQueue<T extends Sequenced> {
       next.previous = previous;
     }
     element.previous = element.next = undefined;
-  }
-
-  /** Fills the hole at `start` with `element`, which moves up or down until the heap is in order. */
-  #sift(element: T, start: number): void {
-    const heap = this.#heap as T[];
-    let hole = start;
-
-    // Move up past the parents with higher numbers.
-    while (hole > 0) {
-      const parent = (hole - 1) >> 1;
-      if (this.#sequenceAt(parent) <= element.sequence) break;
-      this.#place(heap[parent] as T, hole);
-      hole = parent;
-    }
-
-    // Move down past the children with lower numbers.
-    for (;;) {
-      const left = 2 * hole + 1;
-      const right = left + 1;
-      const child = this.#sequenceAt(right) < this.#sequenceAt(left) ? right : left;
-      if (this.#sequenceAt(child) >= element.sequence) break;
-      this.#place(heap[child] as T, hole);
-      hole = child;
-    }
-
-    this.#place(element, hole);
-  }
-
-  /** Returns Infinity for an index beyond the heap, so that a missing child is never chosen. */
-  #sequenceAt(index: number): number {
-    return this.#heap?.[index]?.sequence ?? Infinity;
-  }
-
-  #place(element: T, index: number): void {
-    (this.#heap as T[])[index] = element;
-    element.heapIndex = index;
   }
 }

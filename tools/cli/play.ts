@@ -1,7 +1,6 @@
 // `kvraft play`, which serves the visualizer (tools/inspector) on loopback, or writes it as one HTML file. The page
 // runs a simulated cluster in the browser. A lesson is a scripted run with explanations.
 
-import { spawn } from "node:child_process";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { basename } from "node:path";
@@ -59,7 +58,7 @@ Examples:
     const server = await servePage(page, port);
     const url = `http://${HOST}:${(server.address() as AddressInfo).port}/`;
     outside.out(isJson ? `${JSON.stringify({ url })}\n` : `Watch the cluster at ${url}  (Ctrl-C to stop)\n`);
-    if (!noOpen) openBrowser(url, outside);
+    if (!noOpen) void openBrowser(url);
     await new Promise<void>((resolve) => onStop(() => resolve()));
     server.closeAllConnections();
     server.close();
@@ -109,16 +108,7 @@ export async function servePage(page: string, port?: number): Promise<Server> {
 }
 
 /** Opens the URL in a browser if there is one. Failures are ignored, because the URL has been printed. */
-function openBrowser(url: string, { environment }: Outside): void {
-  const { platform } = process;
-  if (platform === "linux" && !environment["DISPLAY"] && !environment["WAYLAND_DISPLAY"]) return;
-  const [command, args] =
-    platform === "darwin"
-      ? ["open", [url]]
-      : platform === "win32"
-        ? ["cmd", ["/c", "start", url]]
-        : ["xdg-open", [url]];
-  spawn(command, args, { stdio: "ignore", detached: true })
-    .on("error", () => {})
-    .unref();
+async function openBrowser(url: string): Promise<void> {
+  const { default: open } = await import("open");
+  await open(url).catch(() => {});
 }

@@ -6,6 +6,7 @@
 //   The user can add faults and operations from the keyboard, which this file calls the user's "own".
 // - A scripted run plays a file of timed events that the user has written. The log shows the calls of that script.
 
+import { counted } from "../../runtime/index.js";
 import { termNumber, type CallStep } from "../inspector/index.js";
 import {
   describeAction,
@@ -20,7 +21,6 @@ import {
   type ClusterState,
 } from "../sweep/index.js";
 import { CLERK_KEY, FollowedClerk } from "./followed-clerk.js";
-import { count } from "./text.js";
 
 /** An event that the demo shows to the user. */
 export interface DemoEvent {
@@ -225,7 +225,7 @@ export class EventLog implements ClusterObserver {
     // An operator's command takes no time, so it has no end to show.
     const hasLasted = injected.fromMs < atMs;
     if (!isCrash && hasLasted) {
-      const stopCount = diskStops > 0 ? `; S${server} stopped ${count(diskStops, "time")}` : "";
+      const stopCount = diskStops > 0 ? `; S${server} stopped ${counted(diskStops, "time")}` : "";
       this.#add(atMs, "healed", `over: ${injected.text}${stopCount}`);
     }
     this.#startRecoveryClocks(atMs);

@@ -2,11 +2,11 @@
 // servers detect. It only observes: attempts and answers come from the messages on the network, and duplicates from the
 // results that the servers compute.
 
+import { counted, seconds } from "../../runtime/index.js";
 import { BatchAt, batchesIn, EntryKind, Method, OkReplyAt, RequestArgsAt, Status } from "../../service/internal.js";
 import type { Reply } from "../../service/internal.js";
 import type { NetMessage } from "../../sim/internal.js";
 import type { ClusterEventOf, ClusterObserver } from "../sweep/index.js";
-import { count, seconds } from "./text.js";
 
 /** The key of the followed Clerk. No other client uses it. */
 export const CLERK_KEY = "x";
@@ -161,8 +161,8 @@ export class FollowedClerk implements ClusterObserver {
     if (call === undefined || client !== this.#client) return;
     const result = end.type !== "ok" ? "failed" : end.f === "get" ? JSON.stringify(end.value ?? "") : "ok";
     const retries = retriesOf(call);
-    const took = seconds(atMs - call.atMs, 2);
-    call.outcome = retries === 0 ? result : `${result}, after ${took} and ${count(retries, "retry", "retries")}`;
+    const took = `${seconds(atMs - call.atMs, 2)} s`;
+    call.outcome = retries === 0 ? result : `${result}, after ${took} and ${counted(retries, "retry", "retries")}`;
     this.#tell(atMs, `Clerk: ${this.latest}`);
     if (retries > 0) for (const line of describeAttempts(call)) this.#tell(atMs, line);
   }

@@ -1,11 +1,11 @@
 // The summary that the demo prints after its simulated run: operations, elections, faults, the slowest recovery, and
 // whether the clients' history was linearizable.
 
+import { counted, seconds } from "../../runtime/index.js";
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
 import { leaderOf } from "../inspector/index.js";
 import { describeViolation, INVARIANTS, type FaultKind, type Outcome } from "../sweep/index.js";
 import { type EventLog, type InjectedFault } from "./event-log.js";
-import { count, seconds } from "./text.js";
 
 export interface Summary {
   readonly lines: readonly string[];
@@ -22,7 +22,7 @@ export function summarize(outcome: Outcome, eventLog: EventLog, history: readonl
   const { seed, simulatedMs, violation, isStopped = false } = outcome;
   const result = checkLinearizable(history);
   const lines = [
-    `seed ${seed}: ${isStopped ? "interrupted after" : "ran for"} ${seconds(simulatedMs)} of the cluster's time`,
+    `seed ${seed}: ${isStopped ? "interrupted after" : "ran for"} ${seconds(simulatedMs, 1)} s of the cluster's time`,
     row("operations", describeOperations(eventLog)),
     ...describeClerk(eventLog),
     row("elections", describeElections(eventLog)),
@@ -55,8 +55,8 @@ function describeClerk({ clerk }: EventLog): string[] {
   if (clerk === undefined) return [];
   const retries = clerk.retries.reduce((sum, n) => sum + n, 0);
   const duplicates =
-    clerk.duplicates > 0 ? `${count(clerk.duplicates, "duplicate")} not applied again` : "no duplicate";
-  const counts = [count(clerk.retries.length, "call"), count(retries, "retry", "retries"), duplicates];
+    clerk.duplicates > 0 ? `${counted(clerk.duplicates, "duplicate")} not applied again` : "no duplicate";
+  const counts = [counted(clerk.retries.length, "call"), counted(retries, "retry", "retries"), duplicates];
   return [row("the Clerk", counts.join(", "))];
 }
 
@@ -108,7 +108,7 @@ function describeFaults(faults: readonly InjectedFault[]): string {
 function describeAgreement({ servers }: EventLog): string {
   const leader = leaderOf(servers);
   const store = servers[leader?.id ?? 0]?.store;
-  return `${count(leader?.members.length ?? servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
+  return `${counted(leader?.members.length ?? servers.length, "server")}, the same on each: ${counted(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
 }
 
 function describeRecovery(faults: readonly InjectedFault[]): string {
@@ -118,10 +118,10 @@ function describeRecovery(faults: readonly InjectedFault[]): string {
   }
   if (slowest === undefined) return faults.length === 0 ? "nothing to recover from" : "none was seen";
   const open = faults.filter((fault) => fault.recoveryMs === null).length;
-  const rest = open > 0 ? `; ${count(open, "fault")} not recovered from yet` : "";
+  const rest = open > 0 ? `; ${counted(open, "fault")} not recovered from yet` : "";
   const { recoveryMs, recoverableMs, fromMs, text } = slowest;
   const what = recoverableMs > fromMs ? `the end of "${text}"` : `"${text}"`;
-  return `${seconds(recoveryMs as number, 2)}, from ${what} at ${seconds(recoverableMs)}${rest}`;
+  return `${seconds(recoveryMs as number, 2)} s, from ${what} at ${seconds(recoverableMs, 1)} s${rest}`;
 }
 
 const ANSWERS = { linearizable: "yes", "not-linearizable": "NO", unknown: "NOT DECIDED" } as const;
@@ -130,7 +130,7 @@ const MEANING_OF_YES = "each call seems to take effect at one instant while it r
 
 /** Formats the checker's verdict as one line, followed by what it means or by the checker's explanation. */
 function describeVerdict(result: CheckResult): string[] {
-  const what = `${count(result.operations, "operation")} on ${count(result.keys, "key")}`;
+  const what = `${counted(result.operations, "operation")} on ${counted(result.keys, "key")}`;
   const line = row("linearizable", `${ANSWERS[result.verdict]}: ${what}`);
   if (result.verdict === "linearizable") return [line, row("", result.warning ?? MEANING_OF_YES)];
   return [line, "", ...result.explanation.split("\n")];

@@ -1,13 +1,14 @@
 // Renders one frame of the demo's live view as lines of text: a row for each server with its role, log and links, then
 // the faults, the throughput and the latest events. display.ts writes those lines to the terminal.
 
+import { counted, seconds } from "../../runtime/index.js";
 import { termNumber } from "../inspector/index.js";
 import type { ServerView } from "../sweep/index.js";
 import { BUCKET_MS, type EventLog, type DemoEvent } from "./event-log.js";
 import { CLERK_KEY } from "./followed-clerk.js";
 import { isKeyAction } from "./key-controls.js";
 import type { DemoOptions } from "./options.js";
-import { count, layOut, seconds, type Piece, type Style } from "./text.js";
+import { layOut, type Piece, type Style } from "./text.js";
 
 const MAX_WIDTH = 80;
 
@@ -58,9 +59,9 @@ export function renderFrame(frame: Frame, canvas: Canvas): string[] {
 const MAX_EVENTS = 10;
 
 function headline(frame: Frame): Piece[] {
-  const load = `${count(frame.servers.length, "server")}, ${count(frame.clients, "client")}`;
+  const load = `${counted(frame.servers.length, "server")}, ${counted(frame.clients, "client")}`;
   const { speed = 1, waiting = 0 } = frame;
-  const paused = waiting === 0 ? "   paused" : `   paused; ${count(waiting, "action")} to come`;
+  const paused = waiting === 0 ? "   paused" : `   paused; ${counted(waiting, "action")} to come`;
   const pace = speed === 0 ? paused : speed < 1 ? `   1/${1 / speed} speed` : `   ${speed}x speed`;
   return [["kvraft", "bold"], `  ${load}, seed ${frame.seed}`, speed === 1 ? "" : [pace, "yellow"]];
 }
@@ -85,7 +86,7 @@ function keyLine({ hasKeys = false, eventLog }: Frame, width: number): Piece[] {
 
 function progress({ nowMs, seconds: length }: Frame, width: number): Piece[] {
   const part = Math.min(1, nowMs / 1000 / length);
-  const label = part < 1 ? ` ${seconds(nowMs)} of ${length} s` : " healing: all must recover";
+  const label = part < 1 ? ` ${seconds(nowMs, 1)} s of ${length} s` : " healing: all must recover";
   const room = Math.max(0, width - 28);
   const full = Math.round(room * part);
   return [["━".repeat(full), "cyan"], ["─".repeat(room - full), "dim"], label];
@@ -183,7 +184,7 @@ function faults({ eventLog, nowMs }: Frame): Piece[][] {
   const lines: Piece[][] = open.map(({ text, fromMs }, i) => [
     i === 0 ? "faults  " : "        ",
     [text, "red"],
-    [`  for ${seconds(nowMs - fromMs)}`, "dim"],
+    [`  for ${seconds(nowMs - fromMs, 1)} s`, "dim"],
   ]);
   if (lines.length === 0) lines.push(["faults  ", ["none", "green"]]);
   while (lines.length < 2) lines.push([]);
@@ -209,7 +210,7 @@ const MAX_ELECTIONS = 3;
 
 function elections(frame: Frame): Piece[] {
   const last = frame.eventLog.elections.slice(-MAX_ELECTIONS).toReversed();
-  const words = last.map(({ server, term, atMs }) => `S${server} for ${term} at ${seconds(atMs)}`);
+  const words = last.map(({ server, term, atMs }) => `S${server} for ${term} at ${seconds(atMs, 1)} s`);
   return [`elected `, [words.join(", ") || "nobody yet", "yellow"]];
 }
 
@@ -241,7 +242,7 @@ export function plainLine(event: DemoEvent): string {
 
 /** Returns the first line of a run that is printed as lines. */
 export function titleLine({ servers: size, clients, seed, script }: DemoOptions): string {
-  const title = `kvraft: ${count(size, "server")}, seed ${seed}`;
+  const title = `kvraft: ${counted(size, "server")}, seed ${seed}`;
   if (script !== undefined) return `${title}, playing ${script.file}`;
-  return `${title}, following one Clerk beside ${count(clients, "other client")}`;
+  return `${title}, following one Clerk beside ${counted(clients, "other client")}`;
 }

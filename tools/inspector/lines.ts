@@ -1,9 +1,9 @@
 // Prints a run that was recorded for the visualizer as plain text.
 
+import { seconds } from "../../runtime/index.js";
 import type { RunRecord } from "../../sim/internal.js";
 import { Run } from "./page/run.js";
 import { eventText } from "./page/event-text.js";
-import { seconds } from "./page/format.js";
 
 /** Yields one line per event of a run, with its time in seconds and its number, as in the page's event list. */
 export function* recordLines(record: RunRecord): Generator<string> {

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { relative } from "node:path";
 
+import { seconds } from "../../runtime/index.js";
 import { type ObservedCall } from "../../labrpc/internal.js";
 import { describeData } from "../../sim/internal.js";
 import { ofType } from "./journal/facts.js";
@@ -89,8 +90,6 @@ function ruleOf({ broken, details }: LabError): string[] {
 function wasThrownAt(places: readonly Place[], error: unknown): boolean {
   return places.length > 0 && !(error instanceof LabError && error.cause === undefined);
 }
-
-const seconds = (ms: number): string => (ms / 1000).toFixed(3);
 
 function describePlaces(places: readonly Place[]): string[] {
   const [first, ...others] = places;

@@ -51,9 +51,10 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "this.#batches.add(dueAt);\n    for (const id of ids) this.deadlines.release(id);",
   ]),
   expiring("deadline-heap-never-sifts-up", "a short TTL waits behind the longer ones that were put before it", 200, [
-    "kvraft/server/deadline-heap.ts",
+    "runtime/collections/heap.ts",
     "while (hole > 0)",
-    "while (false)",
+    // Only leases have a TTL. The simulator's own events must stay in order.
+    'while (hole > 0 && !("ttlMs" in element))',
   ]),
   expiring("ttl-queue-loses-the-rest", "the TTLs that are not due leave the queue with those that are", 200, [
     "kvraft/store/tree/priority-list.ts",

@@ -7,6 +7,7 @@ import type { Command } from "commander";
 
 import {
   boolean,
+  counted,
   integer,
   InvalidArgumentError,
   listOf,
@@ -25,7 +26,7 @@ import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes } from "../table.js";
-import { counted, MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
+import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
 import { addToSeries, headerOf } from "./retention.js";
 
 /** Starts a backup, and returns its bytes. */

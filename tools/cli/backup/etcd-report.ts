@@ -3,6 +3,7 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
 
+import { counted } from "../../../runtime/index.js";
 import type { EtcdContents } from "../../../server/backup/etcd-contents.js";
 import type { BackupInspection } from "../../../server/backup/inspect.js";
 import { HintedBytes } from "../../../server/backup/source.js";
@@ -10,7 +11,6 @@ import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import type { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
-import { counted } from "./files.js";
 
 /** A report names at most this many items of a kind. `--json` has them all. */
 const MAX_LISTED = 20;

@@ -3,7 +3,7 @@
 import { realpath, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 
-import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import { counted, InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import type { BackupInspection, InspectedGroup } from "../../../server/backup/inspect.js";
 import { diagnosisOf, nodeDisk } from "../../../storage/index.js";
@@ -95,7 +95,6 @@ const AGES = [
 ] as const;
 const MAX_LISTED = 20;
 
-export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const timeOf = (ms: number): string => new Date(ms).toJSON()?.replace(/\.\d+Z$/, "Z") ?? String(ms);
 
 /** A backup's count of leases includes the keys that have their own TTL, which `kvraft leases` does not list. */

@@ -5,7 +5,7 @@ import { addAbortSignal, Readable } from "node:stream";
 
 import type { Command } from "commander";
 
-import { boolean, integer, nonEmpty, setting, visible } from "../../../runtime/index.js";
+import { boolean, counted, integer, nonEmpty, setting, visible } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
@@ -18,7 +18,7 @@ import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { describeHistory, describeMove, listed, nameOfFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
-import { counted, describeLeases, describeShards } from "./files.js";
+import { describeLeases, describeShards } from "./files.js";
 
 const ownFlags = {
   config: setting(

@@ -7,7 +7,17 @@ import { join } from "node:path";
 
 import type { Command } from "commander";
 
-import { nonEmpty, oneOf, realRuntime, setting, shell, shellWord, integer, visible } from "../../../runtime/index.js";
+import {
+  counted,
+  integer,
+  nonEmpty,
+  oneOf,
+  realRuntime,
+  setting,
+  shell,
+  shellWord,
+  visible,
+} from "../../../runtime/index.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "../../../server/config/settings.js";
 import { partOfMemory } from "../../../server/config/state-limits.js";
@@ -94,7 +104,7 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     const { copyStore } = await import("./copy.js");
     const { addresses, keys } = await copyStore(from, flags, outside);
     flags = { ...flags, addresses };
-    const copied = `copied ${keys} ${keys === 1 ? "key" : "keys"} from ${from} to ${dataDir}`;
+    const copied = `copied ${counted(keys, "key")} from ${from} to ${dataDir}`;
     report({ event: "copied", from, keys }, `${copied}; leave out --from at the next start`);
   }
   refuseMisplacedData(dataDir);

@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 
-import { shell } from "../../../runtime/index.js";
+import { counted, shell } from "../../../runtime/index.js";
 import { wholeBackupFromDirectory } from "../../../server/backup/directory.js";
 import { restore, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
@@ -15,7 +15,7 @@ import { read } from "../../../server/identity/identity-file.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { DEFAULT_USER } from "../../../transport/index.js";
 import { describeUsers, refuseEtcdDirectory } from "../backup/etcd-report.js";
-import { counted, MAY_LACK_WRITES } from "../backup/files.js";
+import { MAY_LACK_WRITES } from "../backup/files.js";
 import { fileBytes } from "../input.js";
 import { warn } from "../command.js";
 import { interruptible } from "../interruption.js";

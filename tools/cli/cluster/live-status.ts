@@ -1,6 +1,8 @@
 // `kvraft status --watch`, which polls the nodes every second, and shows their state with sparklines of the throughput,
 // latency and replication lag.
 
+import { Help } from "commander";
+
 import { visible, visibleLine } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/connect.js";
 import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
@@ -92,12 +94,15 @@ function headOf(samples: readonly Sample[], group: string): string {
   return `${leads}, ${alive} of ${samples.length} nodes answer   (Ctrl-C to stop)`;
 }
 
+const INDENT = "    ";
+
 /** Breaks a line at spaces, because the screen would cut off the end of an advice. */
 function wrapped(line: string, columns: number): string[] {
-  const indent = "    ";
-  const space = line.lastIndexOf(" ", columns);
-  if (line.length <= columns || space <= indent.length) return [line];
-  return [line.slice(0, space), ...wrapped(indent + line.slice(space + 1), columns)];
+  const help = Object.assign(new Help(), { minWidthToWrap: 1 });
+  const [first = "", ...rest] = help
+    .boxWrap(line, line.length <= columns ? columns : columns - INDENT.length)
+    .split("\n");
+  return [first, ...rest.map((each) => INDENT + each)];
 }
 
 const ms = (value: number | null): string => (value === null ? "-" : `${value.toFixed(1)} ms`);

@@ -9,6 +9,7 @@ import { isLockKey } from "../../../kvraft/client/locks/reserved-keys.js";
 import { CompactedError, RecalledError, type Entry, type ListOptions } from "../../../kvraft/internal.js";
 import {
   boolean,
+  counted,
   InvalidArgumentError,
   KvraftError,
   nonEmpty,
@@ -19,7 +20,7 @@ import {
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
 import { supports } from "../../../service/features.js";
-import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
+import { writeBackupFile, writeBackupOut } from "../backup/files.js";
 import { addCommand, readFlags, warn, type CommandSpec } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { reportAs } from "../options.js";

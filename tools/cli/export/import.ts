@@ -6,6 +6,7 @@ import type { Command } from "commander";
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
 import {
   boolean,
+  counted,
   KeyMap,
   KvraftError,
   nonEmpty,
@@ -15,7 +16,6 @@ import {
   visible,
 } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
-import { counted } from "../backup/files.js";
 import { addCommand, readFlags, type CommandSpec } from "../command.js";
 import { isSame } from "../keys/cells.js";
 import { storeFlags, withStore, type StoreContext } from "../store-options.js";

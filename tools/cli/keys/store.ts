@@ -6,11 +6,12 @@ import type { Command } from "commander";
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { countKeys, VersionError, type Value } from "../../../kvraft/internal.js";
 import {
+  boolean,
+  counted,
+  integer,
   InvalidArgumentError,
   readText,
   setting,
-  integer,
-  boolean,
   TimeoutError,
   visibleJson,
 } from "../../../runtime/index.js";
@@ -149,7 +150,7 @@ async function previewDelete({ client, limits }: StoreContext, prefix: string): 
 }
 
 function describeDelete(verb: string, count: number, prefix: string): string {
-  return count === 0 ? `no key begins with ${visibleJson(prefix)}` : `${verb} ${count} key${count === 1 ? "" : "s"}`;
+  return count === 0 ? `no key begins with ${visibleJson(prefix)}` : `${verb} ${counted(count, "key")}`;
 }
 
 async function increment(

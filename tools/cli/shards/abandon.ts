@@ -2,7 +2,8 @@
 // shards go to the other groups, empty or refilled from a backup. Unlike the other changes (change.ts), this command
 // does the work itself, because only it has the backup.
 
-import { boolean, integer, InvalidArgumentError, nonEmpty, setting } from "../../../runtime/index.js";
+import { boolean, counted, integer, InvalidArgumentError, nonEmpty, setting } from "../../../runtime/index.js";
+import { count } from "../../../server/monitoring/figures.js";
 import { MAX_FLOOR } from "../../../server/backup/floor.js";
 import type { AbandonReport, LostShard, ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
 import { describeShards, describeTime, MAY_LACK_WRITES } from "../backup/files.js";
@@ -14,7 +15,6 @@ import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
 import { changeFlags, describeMoves } from "./change.js";
-import { counted, numberText } from "./status.js";
 
 export const abandonFlags = {
   abandon: setting(boolean, false, "", "for leave: give up a lost group and its data; switch its machines off first"),
@@ -92,7 +92,7 @@ function describeLoss({ lost, backup }: AbandonReport, dryRun: boolean): string[
   const cells = Array.from(rows.values(), (own) => {
     const { to, keys } = own[0] as LostShard;
     const sum = (field: "keys" | "bytes"): number => own.reduce((total, each) => total + (each[field] ?? 0), 0);
-    const content = keys === null ? "empty" : `${numberText(sum("keys"))} from the backup, ${bytes(sum("bytes"))}`;
+    const content = keys === null ? "empty" : `${count(sum("keys"))} from the backup, ${bytes(sum("bytes"))}`;
     return [describeShards(own.map(({ shard }) => shard)), to, content];
   });
   const loss =

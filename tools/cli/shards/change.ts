@@ -1,7 +1,8 @@
 // `kvraft shards join`, `leave` and `move`, which change the groups that hold the shards of a sharded store. The
 // cluster moves the shards by itself, so these commands only request the change and show its progress.
 
-import { boolean, KvraftError, nonEmpty, setting, visible } from "../../../runtime/index.js";
+import { boolean, counted, KvraftError, nonEmpty, setting, visible } from "../../../runtime/index.js";
+import { count } from "../../../server/monitoring/figures.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
 import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
 import { groupsOf, lostGroupAdvice, LEAVE_GRACE_MS } from "../../../shards/internal.js";
@@ -11,7 +12,6 @@ import type { ClientContext, CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
-import { counted, numberText } from "./status.js";
 
 export const changeFlags = {
   dryRun: setting(boolean, false, "", "make all checks and print the moves, but change nothing"),
@@ -145,7 +145,7 @@ export function describeMoves(moves: readonly Move[]): string {
         : format(own.reduce((sum, move) => sum + (move[field] ?? 0), 0));
     const largest = bytes(Math.max(...own.map((move) => move.bytes ?? 0)));
     const size = total("bytes", bytes);
-    return [...pair.split(" "), String(own.length), total("keys", numberText), size, size === "?" ? "?" : largest];
+    return [...pair.split(" "), String(own.length), total("keys", count), size, size === "?" ? "?" : largest];
   });
   const silent = new Set(moves.flatMap(({ from, bytes: size }) => (size === null ? (from ?? []) : [])));
   const notes = Array.from(

@@ -6,6 +6,7 @@ import type { Command } from "commander";
 
 import {
   boolean,
+  counted,
   integer,
   InvalidArgumentError,
   nearest,
@@ -22,7 +23,7 @@ import type { Outside } from "../outside.js";
 import { checkArguments } from "../value.js";
 import { abandonFlags, abandonGroup, checkAbandonFlags } from "./abandon.js";
 import { changeFlags, joinFlags, makeChange } from "./change.js";
-import { counted, showStatus } from "./status.js";
+import { showStatus } from "./status.js";
 
 const ownFlags = {
   all: setting(boolean, false, "", "show every shard, not only the busiest"),

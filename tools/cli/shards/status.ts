@@ -1,7 +1,8 @@
 // The output of `kvraft shards`: a table of the groups, one of the busiest shards, and notes on whatever needs
 // attention.
 
-import { KvraftError, visibleLine } from "../../../runtime/index.js";
+import { counted, KvraftError, visibleLine } from "../../../runtime/index.js";
+import { count } from "../../../server/monitoring/figures.js";
 import type { ShardsStatus } from "../../../server/shards/store-status.js";
 import { folderOf, shardOf } from "../../../shards/internal.js";
 import { reportAs, type ClientContext, type CommandResult } from "../options.js";
@@ -19,9 +20,6 @@ const CROWDED_FRACTION = 0.6;
 const MIN_CROWD = 20;
 /** The most keys that are read to find out which folder fills a crowded shard. */
 const MAX_SAMPLE = 5000;
-
-export const numberText = (value: number): string => Math.round(value).toLocaleString("en-US");
-export const counted = (count: number, noun: string): string => `${numberText(count)} ${noun}${count === 1 ? "" : "s"}`;
 
 export async function showStatus(context: ClientContext, all: boolean, columns: number): Promise<CommandResult> {
   const { client, limits } = context;
@@ -81,7 +79,7 @@ interface View {
 export function describeShards(status: ShardsStatus, { all = false, columns = Infinity, folder }: View = {}): string {
   const { groups, shards, number } = status;
   const isPartial = groups.some(({ error }) => error !== null);
-  const total = `${isPartial ? "at least " : ""}${counted(sumOf(shards, "keys"), "key")}, ${bytes(sumOf(shards, "bytes"))}`;
+  const total = `${isPartial ? "at least " : ""}${counted(count(sumOf(shards, "keys")), "key")}, ${bytes(sumOf(shards, "bytes"))}`;
   const head = `${counted(shards.length, "shard")} in ${counted(groups.length, "group")}, configuration ${number}: ${total}`;
   const parts = [head, groupTable(groups, columns), shardTable(shards, all), notesOn(status, folder).join("\n")];
   return parts.filter((part) => part !== "").join("\n\n");
@@ -90,7 +88,7 @@ export function describeShards(status: ShardsStatus, { all = false, columns = In
 const FIGURES = ["keys", "size", "writes/s", "reads/s"];
 
 function cellsOf({ keys, bytes: size, writesPerSecond, readsPerSecond }: Figures): string[] {
-  const cell = (value: number | null, format = numberText): string => (value === null ? "-" : format(value));
+  const cell = (value: number | null, format = count): string => (value === null ? "-" : format(value));
   return [cell(keys), cell(size, bytes), cell(writesPerSecond), cell(readsPerSecond)];
 }
 

@@ -1,7 +1,6 @@
 import type { Tally } from "../../sweep/runner/index.js";
+import { ProgressBar } from "../progress.js";
 
-const BAR = 24;
-const REDRAW_MS = 200;
 const LINES = 10;
 
 /** Shows a sweep's progress: as a bar on a terminal, and otherwise as a line for every tenth of the seeds. */
@@ -10,24 +9,20 @@ export class Progress {
   readonly #out: (text: string) => void;
   readonly #isTerminal: boolean;
   readonly #begun = performance.now();
-  #drawnAt = -Infinity;
+  readonly #bar: ProgressBar;
   /** The tenth of the seeds at which the next line is due. */
   #nextLine = 1;
-  #hasBar = false;
 
   constructor(total: number, out: (text: string) => void, isTerminal: boolean) {
     this.#total = total;
     this.#out = out;
     this.#isTerminal = isTerminal;
+    this.#bar = new ProgressBar({ write: out, isTerminal, columns: process.stderr.columns });
   }
 
   update(tally: Tally): void {
-    const now = performance.now();
     if (this.#isTerminal) {
-      if (now - this.#drawnAt < REDRAW_MS) return;
-      this.#drawnAt = now;
-      this.#hasBar = true;
-      this.#out(`\r${this.#bar(tally)}\u001b[K`);
+      this.#bar.update(tally.seeds / this.#total, this.#figures(tally));
     } else if (tally.seeds * LINES >= this.#nextLine * this.#total) {
       while (tally.seeds * LINES >= this.#nextLine * this.#total) this.#nextLine++;
       this.#out(`${this.#figures(tally)}\n`);
@@ -36,13 +31,7 @@ export class Progress {
 
   /** Erases the bar, so that the caller can print a line. */
   clear(): void {
-    if (this.#hasBar) this.#out("\r\u001b[K");
-    this.#hasBar = false;
-  }
-
-  #bar(tally: Tally): string {
-    const done = Math.floor((tally.seeds / this.#total) * BAR);
-    return `${"━".repeat(done)}${"─".repeat(BAR - done)} ${this.#figures(tally)}`;
+    this.#bar.clear();
   }
 
   #figures({ seeds, failures, simulatedMs }: Tally): string {

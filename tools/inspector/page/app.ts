@@ -4,7 +4,7 @@
 // In a run that a user's test has recorded, the clients are that test's programs (`run.hasPrograms`). The servers are
 // then of less interest, and can be folded away.
 
-import { lowerBound } from "../../../runtime/index.js";
+import { lowerBound, seconds } from "../../../runtime/index.js";
 import { chainOf } from "./causal.js";
 import { showDetails } from "./panels/details.js";
 import { byId, el, fill } from "./dom.js";
@@ -26,7 +26,7 @@ import { say } from "./toast.js";
 import { Viewport } from "./timeline/viewport.js";
 import { Visible } from "./timeline/visible.js";
 import { eventText, operationGist } from "./event-text.js";
-import { nameOf, seconds } from "./format.js";
+import { nameOf } from "./format.js";
 import { messageGist } from "./message-text.js";
 
 const MOST_TIP_LINES = 8;

@@ -13,11 +13,6 @@ export function nameOf(run: Run, actor: number): string {
   return run.record.clientNames?.[-1 - actor] ?? actorName(actor);
 }
 
-/** Formats milliseconds as seconds, such as "12.345". */
-export function seconds(ms: number, digits = 3): string {
-  return (ms / 1000).toFixed(digits);
-}
-
 export function roleName(role: number): string {
   const name = ROLES[role] ?? "";
   return name === "precandidate" ? "pre-candidate" : name;

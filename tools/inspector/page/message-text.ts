@@ -6,8 +6,9 @@
 //   asks for the state machine's version.
 // - "other": any RPC that the page does not know.
 
+import { seconds } from "../../../runtime/index.js";
 import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS } from "../../../sim/internal.js";
-import { seconds, termNumber } from "./format.js";
+import { termNumber } from "./format.js";
 import type { Message, Run } from "./run.js";
 
 /** The classes of message, each of which has its own colour. */

@@ -2,7 +2,7 @@
 // and the client operations that are still waiting. Steps are formatted only after a failure, so a passing run pays
 // little.
 
-import { getOrMake, type Clock } from "../../../runtime/index.js";
+import { getOrMake, seconds, type Clock } from "../../../runtime/index.js";
 import type { ShardConfig } from "../../../shards/internal.js";
 import { LabError } from "../lab.js";
 import { NotLinearizableError } from "../checks/linearizable.js";
@@ -139,8 +139,6 @@ export class ShardHistory {
     });
   }
 }
-
-const seconds = (ms: number): string => (ms / 1000).toFixed(3);
 
 /** Checks that two reads of one configuration agree in number, owners, groups and the order of each group's servers. */
 export function checkSame(expected: ShardConfig, found: ShardConfig): void {

@@ -10,6 +10,8 @@ import { tmpdir } from "node:os";
 import { join, posix } from "node:path";
 import { gzipSync } from "node:zlib";
 
+import { createTar } from "nanotar";
+
 import { assert } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 
@@ -31,8 +33,8 @@ const RELATIVE_LINK = /\[([^[\]]+)\]\(([\w./-]+)(?:#[\w-]*)?\)/g;
 /** Only a checkout has this file. */
 const DECLARATIONS_CONFIG = "scripts/tsconfig.build.json";
 
-const BLOCK_BYTES = 512;
-const NAME_BYTES = 100;
+/** `createTar` would cut off a longer path. */
+const MAX_PATH_BYTES = 100;
 
 type File = readonly [path: string, content: Buffer];
 
@@ -45,12 +47,12 @@ export function packPackage(home: string): Buffer {
   for (const [path, content] of files) {
     if (MANUAL_PAGE.test(path)) files.set(path, withoutDeadLinks(path, content, files));
   }
-  const blocks = [...files].flatMap(([path, content]) => [
-    tarHeader(`package/${path}`, content.length),
-    content,
-    Buffer.alloc((BLOCK_BYTES - (content.length % BLOCK_BYTES)) % BLOCK_BYTES),
-  ]);
-  return gzipSync(Buffer.concat([...blocks, Buffer.alloc(2 * BLOCK_BYTES)]));
+  const entries = [...files].map(([path, data]) => {
+    const name = `package/${path}`;
+    assert(Buffer.byteLength(name) <= MAX_PATH_BYTES, () => `the path ${name} is too long for a tarball`);
+    return { name, data };
+  });
+  return gzipSync(createTar(entries, { attrs: { mode: "644", uid: 0, gid: 0, mtime: 0 } }));
 }
 
 /** Turns a page's links into text if the tarball lacks their targets, such as the sources and most examples. */
@@ -89,28 +91,4 @@ function declarationsOf(home: string): File[] {
   } finally {
     retrying.rmSync(folder, { recursive: true, force: true });
   }
-}
-
-/** Returns the ustar header of a regular file. The offsets are those of POSIX. */
-function tarHeader(path: string, size: number): Buffer {
-  const header = Buffer.alloc(BLOCK_BYTES);
-  const octal = (value: number, offset: number, digits: number): void =>
-    void header.write(value.toString(8).padStart(digits, "0"), offset);
-  const name = posix.basename(path);
-  assert(Buffer.byteLength(name) <= NAME_BYTES, () => `the name of ${path} is too long for a tarball`);
-  header.write(name, 0);
-  // The numbers are the mode, the owner, the group, the size and the modification time.
-  octal(0o644, 100, 7);
-  octal(0, 108, 7);
-  octal(0, 116, 7);
-  octal(size, 124, 11);
-  octal(0, 136, 11);
-  // The checksum counts its own field as blanks. The "0" after it marks a regular file.
-  header.write("        0", 148);
-  header.write("ustar\u000000", 257);
-  header.write(posix.dirname(path), 345);
-  const checksum = header.reduce((sum, byte) => sum + byte, 0);
-  octal(checksum, 148, 6);
-  header.write("\0", 154);
-  return header;
 }

@@ -1,12 +1,12 @@
 // The panel of the visualizer's timeline view that compares a run with its fork: the same simulation, run again with a
 // change such as a dropped message.
 
+import { seconds } from "../../../../runtime/index.js";
 import { showHeader, type App } from "../app.js";
 import { button, byId, el, fill, heading, paragraph } from "../dom.js";
 import { openForkDialog } from "./fork-dialog.js";
 import { runFork, testText, type Change, type Fork } from "./fork.js";
 import type { Loaded } from "../scene.js";
-import { seconds } from "../format.js";
 import { say } from "../toast.js";
 
 /**

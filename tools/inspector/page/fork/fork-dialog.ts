@@ -1,11 +1,12 @@
 // The dialog of the visualizer's timeline view in which the user forks a run: simulates it again with one change, such
 // as a dropped message, a crash or a partition.
 
+import { seconds } from "../../../../runtime/index.js";
 import { RoleCode } from "../../../../sim/internal.js";
 import type { App } from "../app.js";
 import { button, byId, el, fill, heading, paragraph } from "../dom.js";
 import { changeMessage, crash, partition, planOf, type Change } from "./fork.js";
-import { actorName, seconds } from "../format.js";
+import { actorName } from "../format.js";
 import { messageGist } from "../message-text.js";
 import { say } from "../toast.js";
 

@@ -1,6 +1,7 @@
 // Forks a run in the visualizer's timeline view. The simulator is deterministic, so running the same plan with one
 // added intervention, such as a crash, gives the same events up to that intervention.
 
+import { seconds } from "../../../../runtime/index.js";
 import { recordPlan } from "../../recording.js";
 import type { StagePlan } from "../../sharded-plan.js";
 import type { RunRecord } from "../../../../sim/internal.js";
@@ -8,7 +9,7 @@ import { testOfPlan, type Action, type Intervention, type Link, type Outcome } f
 import { load } from "../app.js";
 import type { Message, Run } from "../run.js";
 import type { Loaded } from "../scene.js";
-import { actorName, seconds } from "../format.js";
+import { actorName } from "../format.js";
 import { messageName } from "../message-text.js";
 
 /** One change to a run, with its description. */

@@ -1,12 +1,13 @@
 // The panel of the visualizer's timeline view that describes one event, message or client operation.
 
+import { seconds } from "../../../../runtime/index.js";
 import { button, el, fill, heading, paragraph } from "../dom.js";
 import { withDiagram } from "./failure.js";
 import type { Hit } from "../timeline/hit.js";
 import type { Message, Operation, Run } from "../run.js";
 import type { Selection } from "../scene.js";
 import { eventText, operationGist } from "../event-text.js";
-import { nameOf, seconds } from "../format.js";
+import { nameOf } from "../format.js";
 import { outcomeOf, messageName, messageParts } from "../message-text.js";
 
 interface Actions {

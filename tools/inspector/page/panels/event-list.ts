@@ -1,11 +1,10 @@
 // The scrolling list of a run's events in the visualizer's timeline view.
 
-import { lowerBound } from "../../../../runtime/index.js";
+import { lowerBound, seconds } from "../../../../runtime/index.js";
 import { EventKind, RoleCode } from "../../../../sim/internal.js";
 import { el } from "../dom.js";
 import type { Run } from "../run.js";
 import { eventText } from "../event-text.js";
-import { seconds } from "../format.js";
 
 const OPERATION_TONES = { call: "client", watch: "watch", sent: "state", served: "state" } as const;
 

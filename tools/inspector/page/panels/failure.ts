@@ -1,10 +1,10 @@
 // The panels that the visualizer's timeline view shows first for a failed run: the injected faults, and the text of the
 // failure.
 
+import { seconds } from "../../../../runtime/index.js";
 import { EventKind, PROGRAM_EVENTS } from "../../../../sim/internal.js";
 import { byId, el, fill, paragraph } from "../dom.js";
 import { eventText } from "../event-text.js";
-import { seconds } from "../format.js";
 import type { Run } from "../run.js";
 
 /** This many of the latest faults are shown at once, and the earlier ones on request. */

@@ -1,6 +1,7 @@
 // The main canvas of the visualizer's timeline view: a space-time diagram of a recorded run, with time from left to
 // right and one lane for each client and server.
 
+import { seconds } from "../../../../runtime/index.js";
 import { EventKind, RoleCode } from "../../../../sim/internal.js";
 import type { Surface } from "../draw.js";
 import { drawClients, drawServers } from "./timeline-lanes.js";
@@ -9,7 +10,7 @@ import { drawProgramNames, drawPrograms } from "./timeline-programs.js";
 import { AXIS_HEIGHT, FAULT_ROW, GUTTER } from "./lanes.js";
 import type { Scene } from "../scene.js";
 import { tickStep } from "./viewport.js";
-import { seconds, termNumber } from "../format.js";
+import { termNumber } from "../format.js";
 
 /** Draws the timeline: axis, faults, lanes, messages, marks and cursor. */
 export function drawTimeline(surface: Surface, scene: Scene): void {
