@@ -187,7 +187,7 @@ const forNode = {
  */
 const LAYERS: Readonly<Record<string, RegExp>> = {
   base: /^(runtime\/(options\/settings|memory\/gc-pacing)|transport\/logger|server\/config\/typed-files)\.js/,
-  engine: /^(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards)\/(?!index\.js)|^storage\/persister\.js/,
+  engine: /^(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards)\/(?!index\.js|input\/)|^storage\/persister\.js/,
   client: /^server\/connect\.js/,
   node: /^server\/(node|open-store)\.js/,
   simulator: /^sim\/(?!index\.js)/,
