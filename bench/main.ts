@@ -39,6 +39,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "an online backup of 1 GB under writes",
     programs: [new URL("./backup.js", import.meta.url)],
   },
+  export: {
+    about: "the CPU time of an export of keys with a TTL, and of a repeated import",
+    programs: [new URL("./export.js", import.meta.url)],
+  },
   capacity: {
     about: "memory, CPU time, pauses and restarts with 8 GB, beside etcd",
     programs: [new URL("./capacity.js", import.meta.url)],

@@ -21,11 +21,32 @@ export function scan(client: StoreClient, prefix: string, options: ListOptions):
 
   const limits = options.timeoutMs === undefined ? {} : { timeoutMs: options.timeoutMs };
   const entries = (signal: AbortSignal): AsyncIterable<Entry> =>
-    entriesOf(pagesOf(client, prefix, options, { ...limits, signal }), options);
+    entriesOf(client, pagesOf(client, prefix, options, { ...limits, signal }), options);
   return { [Symbol.asyncIterator]: () => abortingOnReturn("scan", options.signal, entries) };
 }
 
-async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, options: ListOptions): AsyncGenerator<Entry> {
+/**
+ * Moves the time that a key has left by `shiftMs`, but not below 0. A page can wait for a slow loop or for the other
+ * shards. So its rows hold a time on the client's clock meanwhile, which becomes the time left as each is yielded.
+ */
+function shifted(row: TimedKeyValue, shiftMs: number): TimedKeyValue {
+  const [key, value, version, created, modified, timeMs, ...terms] = row;
+  if (timeMs === undefined) return row;
+  return [key, value, version, created, modified, Math.max(0, timeMs + shiftMs), ...terms];
+}
+
+const nowOf = (client: StoreClient): number => Math.floor(client[Internal.clock].now());
+
+/** Returns the rows of a page with the time of their expiry in place of the time left. */
+function withExpiry(rows: readonly TimedKeyValue[], receivedAtMs: number): readonly TimedKeyValue[] {
+  return rows.map((row) => shifted(row, receivedAtMs));
+}
+
+async function* entriesOf(
+  client: StoreClient,
+  pages: AsyncIterable<readonly TimedKeyValue[]>,
+  options: ListOptions,
+): AsyncGenerator<Entry> {
   let lastKey: string | undefined;
   let count = 0;
   try {
@@ -37,7 +58,7 @@ async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, option
 
         [lastKey] = row;
         count++;
-        yield entryOf(row);
+        yield entryOf(options.withTtl === true ? shifted(row, -nowOf(client)) : row);
       }
     }
   } catch (error) {
@@ -84,11 +105,12 @@ async function* pagesOf(
   try {
     for (let isFirst = true; !reader.isDone; isFirst = false) {
       const rows = await reader.next(requestOptionsOf("scan", limits));
+      const receivedAtMs = nowOf(client);
       if (isFirst) {
         await reader.countAhead(requestOptionsOf("scan", limits));
         options.onRevision?.(reader.revision);
       }
-      yield rows;
+      yield withExpiry(rows, receivedAtMs);
     }
   } catch (error) {
     if (!(error instanceof CrossFolderError)) throw error;
@@ -107,10 +129,12 @@ class Cursor {
   key = "";
   #rows: readonly TimedKeyValue[] = [];
   #index = -1;
+  readonly #client: StoreClient;
   readonly #reader: PageReader;
   readonly #call: ServiceCallOptions;
 
-  constructor(reader: PageReader, shard: number, limits: CallOptions) {
+  constructor(client: StoreClient, reader: PageReader, shard: number, limits: CallOptions) {
+    this.#client = client;
     this.#reader = reader;
     this.#call = requestOptionsOf("scan", limits, /* key */ undefined, /* span */ undefined, shard);
   }
@@ -135,7 +159,8 @@ class Cursor {
   /** Moves to the first row of the next page. Returns false at the end of the shard. */
   async turnPage(): Promise<boolean> {
     while (!this.#reader.isDone) {
-      this.#rows = await this.#reader.next(this.#call);
+      const rows = await this.#reader.next(this.#call);
+      this.#rows = withExpiry(rows, nowOf(this.#client));
       this.#index = -1;
       if (this.advance()) return true;
     }
@@ -158,7 +183,7 @@ async function* merge(
     const opened: Cursor[] = [];
     for (let shard = all.length; shard < knownShardCount(); shard++) {
       const reader = new PageReader(client, SCAN, rangeOf(prefix, options), undefined);
-      opened.push(new Cursor(reader, shard, limits));
+      opened.push(new Cursor(client, reader, shard, limits));
     }
     all.push(...opened);
     await Promise.all(opened.map((cursor) => cursor.turnPage()));

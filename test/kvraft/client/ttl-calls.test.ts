@@ -44,6 +44,19 @@ describe.each([
   ["a sharded store", sharded],
 ])("%s", (_, story) => {
   test(
+    "a slow scan gives the time that each key has left when it is yielded",
+    story(async (clerk, clock) => {
+      await Promise.all(["a/1", "a/2", "b/1"].map((key) => clerk.put(key, "", { ttlMs: 9000 })));
+      const left: unknown[] = [];
+      for await (const { remainingMs } of clerk.scan("", { withTtl: true })) {
+        left.push(remainingMs);
+        await clock.sleep(5000);
+      }
+      expect(left).toEqual([about(9000), about(4000), 0]);
+    }),
+  );
+
+  test(
     "increment gives a TTL only to a counter that it creates",
     story(async (clerk, clock) => {
       await clerk.put("a/permanent", "5");

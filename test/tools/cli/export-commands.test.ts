@@ -2,8 +2,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
+import { PlainClerk } from "../../../kvraft/client/clerk.js";
 import { keyFromBytes } from "../../../kvraft/index.js";
 import { recordsOf } from "../../../tools/cli/export/records.js";
 import { resumingScan } from "../../../tools/cli/survey/reading.js";
@@ -123,6 +124,27 @@ test.each([
     expect(result).toMatchObject({ code: 2, err: expect.stringMatching(`${expected}.*No key was imported`) });
     expect(existsSync(dataDir)).toBe(false);
   }
+});
+
+test("an export reads no key alone whose TTL the list has told", async () => {
+  const { run, clerk } = await startStore();
+  await Promise.all(["a", "b"].map((key) => clerk.put(key, "", { ttlMs: 600_000 })));
+  using entry = vi.spyOn(PlainClerk.prototype, "entry");
+  expect((await run(["export"])).out.match(/expiresAt/g)).toHaveLength(2);
+  expect(entry).not.toHaveBeenCalled();
+});
+
+test("a repeated import tries to write only its first batch, and the keys that are missing", async () => {
+  const { run, clerk } = await startStore();
+  const input = Array.from({ length: 2100 }, (_, i) => JSON.stringify({ key: `${i}`, value: "" })).join("\n");
+  using entry = vi.spyOn(PlainClerk.prototype, "entry");
+  await run(["import"], input);
+  expect(entry).not.toHaveBeenCalled();
+
+  await clerk.delete("2099");
+  using putIf = vi.spyOn(PlainClerk.prototype, "putIf");
+  expect((await run(["import"], input)).out).toBe("imported 1 key; 2099 already there\n");
+  expect(putIf).toHaveBeenCalledTimes(2000 + 1);
 });
 
 test("a pipe of several batches is imported whole", async () => {

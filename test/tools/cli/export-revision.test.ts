@@ -56,6 +56,14 @@ test("an export fails without its end mark if the history loses its revision", a
   expect(out).not.toContain('"end":true');
 });
 
+test("a key that loses its TTL during an export keeps its old value, and is not exported as expired", async () => {
+  const { clerk, address } = await startBank();
+  await clerk.put("a/zoe", "0", { ttlMs: 600_000 });
+  using _ = afterFirstAccount(() => clerk.put("a/zoe", "100"));
+  const { out } = await kvraft(["export", "--nodes", address], {}, { isTerminal: false });
+  expect(out.includes('{"key":"a/zoe","value":"0"}')).toBe(true);
+});
+
 test.each([false, true])("the prefixes that a user may read have one revision (sharded: %s)", async (isSharded) => {
   const secret = "the secret of this test";
   const { setAccounts, address } = await startBank({ secret });

@@ -109,6 +109,11 @@ interface Summary {
   hasFullTtls: boolean;
 }
 
+/** A key with the time of day at which it expires, if it does. */
+interface DatedEntry extends Pick<Entry, "key" | "value" | "lease" | "ttlMs" | "remainingMs"> {
+  readonly expiresAtMs?: number;
+}
+
 class Exporter {
   readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0, hasFullTtls: false };
   readonly #context: StoreContext;
@@ -131,9 +136,11 @@ class Exporter {
     const withTtl = await this.#listsTtls(prefixes[0] as string, signal);
     yield encoded(headerLine());
     for await (const batch of batchesOf(this.#scan(prefixes, { withTtl, signal }))) {
-      const mayExpire = (entry: Entry): boolean => !withTtl || entry.remainingMs !== undefined;
+      // A list gives no full TTL for a key whose TTL has ended or was replaced after the list's revision.
+      const isTtlKnown = ({ remainingMs, ttlMs }: DatedEntry): boolean =>
+        withTtl && (remainingMs === undefined || ttlMs !== undefined);
       const lines = batch.map(async (entry) =>
-        mayExpire(entry) ? this.#expiringLine(entry, signal) : this.#line(entry),
+        this.#line(isTtlKnown(entry) ? entry : await this.#withPresentTtl(entry, signal)),
       );
       yield encoded((await Promise.all(lines)).join(""));
       bar?.update(null, `${count(summary.keys)} keys, ${bytes(summary.bytes)}`);
@@ -145,7 +152,7 @@ class Exporter {
    * Scans disjoint prefixes at one revision. A sharded store has a revision for each shard, so there only the prefixes
    * of one folder share one. No transaction spans more than that.
    */
-  async *#scan(prefixes: readonly string[], options: ListOptions): AsyncGenerator<Entry> {
+  async *#scan(prefixes: readonly string[], options: ListOptions): AsyncGenerator<DatedEntry> {
     const { client, limits } = this.#context;
     const isSharded = prefixes.length > 1 && !isOfDirectory(client) && (await client.shards.isSharded(limits));
     const scopeOf = (prefix: string): string => (isSharded ? (prefix.split("/", 1)[0] as string) : "");
@@ -160,7 +167,9 @@ class Exporter {
       } else if (next !== undefined && scopeOf(next) === scope) {
         shared = { onRevision: (revision) => (first = { scope, revision }) };
       }
-      yield* client.clerk.scan(prefix, { ...limits, ...options, ...shared });
+      for await (const entry of client.clerk.scan(prefix, { ...limits, ...options, ...shared })) {
+        yield this.#dated(entry);
+      }
     }
   }
 
@@ -184,29 +193,35 @@ class Exporter {
     );
   }
 
-  /**
-   * Returns the line of a key that may expire. It reads the TTL anew, because the key's page of the scan may have
-   * waited for the other shards. A key that is gone by now is exported as expired.
-   */
-  async #expiringLine({ key, value }: Entry, signal: AbortSignal): Promise<string> {
-    const { client, limits } = this.#context;
-    const entry: Partial<Entry> = (await client.clerk.entry(key, { ...limits, signal })) ?? { remainingMs: 0 };
-    const { ttlMs, remainingMs = ttlMs, lease } = entry;
-    if (remainingMs === undefined) return this.#line({ key, value });
-    if (isLockKey(key)) {
-      this.summary.lockKeys++;
-    } else if (lease !== undefined && !this.#includesLeased) {
-      this.summary.leasedKeys++;
-    } else {
-      this.summary.hasFullTtls ||= entry.remainingMs === undefined;
-      return this.#line({ key, value }, this.#now() + Math.ceil(remainingMs));
-    }
-    return "";
+  /** Call this as soon as the entry is read, because its time left runs down. */
+  #dated<T extends Partial<Entry>>(entry: T): T & Pick<DatedEntry, "expiresAtMs"> {
+    const { ttlMs, remainingMs = ttlMs } = entry;
+    return remainingMs === undefined ? entry : { ...entry, expiresAtMs: this.#now() + Math.ceil(remainingMs) };
   }
 
-  #line({ key, value }: Pick<Entry, "key" | "value">, expiresAtMs?: number): string {
-    this.summary.keys++;
-    return recordLine({ key, value, ...(expiresAtMs !== undefined && { expiresAtMs }) });
+  /** Reads the TTL of one key. A key that is gone by now counts as expired. */
+  async #withPresentTtl({ key, value }: DatedEntry, signal: AbortSignal): Promise<DatedEntry> {
+    const { client, limits } = this.#context;
+    const present = (await client.clerk.entry(key, { ...limits, signal })) ?? { remainingMs: 0 };
+    return this.#dated({ ...present, key, value });
+  }
+
+  /** Returns the line of a key, or "" if it is left out. */
+  #line(entry: DatedEntry): string {
+    const { summary } = this;
+    if (entry.expiresAtMs !== undefined) {
+      if (isLockKey(entry.key)) {
+        summary.lockKeys++;
+        return "";
+      }
+      if (entry.lease !== undefined && !this.#includesLeased) {
+        summary.leasedKeys++;
+        return "";
+      }
+      summary.hasFullTtls ||= entry.remainingMs === undefined;
+    }
+    summary.keys++;
+    return recordLine(entry);
   }
 }
 

@@ -63,12 +63,15 @@ export function importCommand(program: Command, outside: Outside): void {
       await withProgress(outside, async (bar) => {
         const { name, total } = input;
         let done = 0;
+        let expectsKeys = false;
         for await (const batch of input.batches()) {
           const nowMs = timeOfDay(runtime);
           const results = await Promise.allSettled(
-            putInOrder(batch, (record) => put(context, record, overwrite, nowMs)),
+            putInOrder(batch, (record) => put(context, record, { overwrite, nowMs, expectsKeys })),
           );
+          const foundBefore = summary.unchanged + summary.kept;
           tally(summary, batch, results, name);
+          expectsKeys = summary.unchanged + summary.kept - foundBefore > batch.length / 2;
           done += batch.length;
           if (total === 0) {
             bar.update(null, `${count(done)} keys`);
@@ -97,6 +100,13 @@ function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => P
   });
 }
 
+interface PutOptions {
+  readonly overwrite: boolean;
+  readonly nowMs: number;
+  /** Whether most keys of the last batch were there already, as in a repeated import. A read then comes first. */
+  readonly expectsKeys: boolean;
+}
+
 /**
  * Imports one key. A `putIf` for version 0 changes nothing if the key exists, so it wakes no watcher and restarts no
  * TTL.
@@ -104,20 +114,19 @@ function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => P
 async function put(
   { client: { clerk }, limits }: StoreContext,
   { key, value, expiresAtMs, ttlMs: given, isHeld }: KeyRecord,
-  overwrites: boolean,
-  nowMs: number,
+  { overwrite, nowMs, expectsKeys }: PutOptions,
 ): Promise<Outcome> {
   if (isHeld) return "skipped";
   const ttlMs = expiresAtMs === undefined ? given : Math.min(expiresAtMs - nowMs, MAX_TTL_MS);
   if (ttlMs !== undefined && ttlMs <= 0) return "expired";
   const options = { ...limits, ttlMs };
-  for (;;) {
-    if ((await clerk.putIf(key, value, 0, options)).ok) return "imported";
+  for (let isWriteDue = !expectsKeys; ; isWriteDue = true) {
+    if (isWriteDue && (await clerk.putIf(key, value, 0, options)).ok) return "imported";
     const entry = await clerk.entry(key, limits);
-    // The key has expired or was deleted between the two calls.
+    // The key is new, or has expired or was deleted between the two calls.
     if (entry === null) continue;
     if (isSame(entry.value, value) && (entry.ttlMs === undefined) === (ttlMs === undefined)) return "unchanged";
-    if (!overwrites) return "kept";
+    if (!overwrite) return "kept";
     await clerk.put(key, value, options);
     return "imported";
   }
