@@ -1,10 +1,15 @@
 // Functions of Node's modules that are slow to load, and that many programs never use. Each loads its module when
 // called.
 
-import type { AsyncLocalStorage } from "node:async_hooks";
+/** The part of `AsyncLocalStorage` that is used. The package's declarations must compile without Node's. */
+export interface AsyncContext<T> {
+  run<Result>(store: T, callback: () => Result): Result;
+  getStore(): T | undefined;
+  disable(): void;
+}
 
 /** Returns undefined in a browser, which has no such class. */
-export function newAsyncLocalStorage<T>(): AsyncLocalStorage<T> | undefined {
+export function newAsyncLocalStorage<T>(): AsyncContext<T> | undefined {
   const hooks = (globalThis as { process?: Partial<NodeJS.Process> }).process?.getBuiltinModule?.("node:async_hooks");
   return hooks?.AsyncLocalStorage && new hooks.AsyncLocalStorage<T>();
 }
