@@ -62,7 +62,8 @@ test.each(["/logout", "/login", "/clear"])("a slow request in another process do
 });
 
 test("an application may be made many times with one limiter that has no prefix, but not with two", async () => {
-  await using kv = await openStore();
+  const kv = await openStore();
+  onTestFinished(() => kv.close());
   const limiter = () => rateLimit({ store: new RateLimitStore(kv), windowMs: 60_000, limit: 2 });
   const statuses = [];
   for (let i = 0; i < 3; i++) {

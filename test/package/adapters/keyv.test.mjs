@@ -77,7 +77,8 @@ describe.each([
   });
 
   test("on another store without a prefix needs another namespace", async () => {
-    await using own = await openStore();
+    const own = await openStore();
+    vitest.onTestFinished(() => own.close());
     const open = (namespace) => new Library({ store: new KeyvKvraft(own), namespace });
     ["pages", "tokens"].forEach(open);
     expect(() => open("pages")).toThrow("give this one a prefix of its own");

@@ -90,14 +90,11 @@ describe("what structuredClone returns, which belongs to another realm,", () => 
     await kv.close();
   });
 
-  test("stays refused by the encoder if it is a Map, which putJSON still accepts with a warning", async () => {
+  test("stays refused by the encoder and by putJSON if it is a Map", async () => {
     const map = structuredClone(new Map([[1, 2]]));
     expect(() => require("kvraft/labs").encode(map)).toThrow("an instance of Map");
-    const warn = jest.fn();
-    const kv = await server.openStore({ runtime: { ...require("kvraft").realRuntime(), warn } });
-    await kv.putJSON("map", map);
-    expect(warn).toHaveBeenCalledWith(expect.stringContaining("Object.fromEntries"));
-    await kv.close();
+    const kv = await server.openStore();
+    await expect(kv.putJSON("map", map).finally(() => kv.close())).rejects.toThrow("Object.fromEntries");
   });
 });
 

@@ -1,15 +1,6 @@
 // A user's code must type-check against the declarations that the package ships.
 import { countKeys, listOptions, parseJSON, realRuntime, type Clock, type Random, type Runtime } from "kvraft";
-import {
-  makeClerk,
-  startKVServer,
-  type Clerk,
-  type Entry,
-  type FollowOptions,
-  type KVServer,
-  type ListOptions,
-  type RangeOptions,
-} from "kvraft/kvraft";
+import { makeClerk, startKVServer, type Clerk, type Entry, type KVServer, type ListOptions } from "kvraft/kvraft";
 import { makeService, Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { makePaxos, makePaxosKV, startAcceptor, type PaxosKV } from "kvraft/paxos";
 import { committedIndex, makeRaft, Persister, voteResult, type ApplyMsg, type Raft } from "kvraft/raft";
@@ -79,12 +70,6 @@ export const simulated: Promise<void> = simulateStore({ seeds: 2, engine: "paxos
   cluster.machine(cluster.leader()).crash();
 });
 export const seedOf = (error: unknown): number | null => (error instanceof SeedFailedError ? error.seed : null);
-export interface OwnQuery extends ListOptions {
-  from?: Date;
-}
-export interface OwnRange extends RangeOptions {
-  reverse?: boolean | undefined;
-}
 export async function passBounds(cursor: string | undefined): Promise<void> {
   await countKeys(clerk, "a/", { from: cursor, after: cursor, before: cursor });
   const bounds = listOptions({ from: cursor, after: cursor, before: cursor });
@@ -118,9 +103,6 @@ export function passAbsentOptions(count?: number, flag?: boolean, signal?: Abort
     withTtl: flag,
     signal,
   });
-}
-export interface OwnFeed extends FollowOptions {
-  exact?: "digits" | "words";
 }
 export function parseAll(entries: Entry[], found: (Entry | null)[]): [number[], (number | null)[]] {
   // @ts-expect-error -- An absent entry gives null.

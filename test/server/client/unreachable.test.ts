@@ -17,6 +17,7 @@ async function errorOf(call: Promise<unknown>): Promise<unknown> {
 
 test("a timeout lists the nodes that were tried and the last reply of each", async () => {
   const nodes = await TestNodes.start(3);
+  await nodes.node(1).clerk.put("k", "begun");
   for (const id of [1, 2, 3]) await nodes.stop(id);
   await nodes.start(1);
   await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
@@ -65,24 +66,21 @@ test("a node that all peers refuse reports that to its own clients", async () =>
 });
 
 test("the client of a custom state machine waits for a leader, as the Clerk does", async () => {
-  let sum = 0;
-  const machine = {
-    apply: (value: number) => (sum += value),
-    query: () => sum,
-    snapshot: () => [],
-    restore: () => {},
-  };
+  const machines = () => ({ stateMachines: { none: { apply() {}, query() {}, snapshot: () => [], restore() {} } } });
   // A single node may elect itself before its start resolves. One of two has no leader until the other starts.
-  const nodes = await TestNodes.prepare(2, { groups: [], stateMachines: { sum: machine } });
-  const node = await nodes.start(1);
-  expect(node.leaderOf("sum")).toBeNull();
+  const nodes = await TestNodes.prepare(2, { groups: [] });
+  const node = await nodes.start(1, machines());
+  expect(node.leaderOf("none")).toBeNull();
   // Only the leader can read, so the second node's election timeout is long.
-  const [result] = await Promise.all([node.rsm("sum").read(() => "led"), nodes.start(2, { timeout: 30_000 })]);
+  const [result] = await Promise.all([
+    node.rsm("none").read(() => "led"),
+    nodes.start(2, { ...machines(), timeout: 30_000 }),
+  ]);
   expect(result).toBe("led");
 
-  const more = await TestNodes.prepare(3, { groups: [], stateMachines: { sum: machine } });
-  const lonely = await more.start(1);
-  expect(await errorOf(lonely.rsm("sum").read(() => 1, { timeoutMs: 100 }))).toMatchObject({
+  const more = await TestNodes.prepare(3, { groups: [] });
+  const lonely = await more.start(1, machines());
+  expect(await errorOf(lonely.rsm("none").read(() => 1, { timeoutMs: 100 }))).toMatchObject({
     code: "TIMEOUT",
     message: "read did not finish within 100 ms. this node: knows no leader",
   });
