@@ -5,7 +5,15 @@
 // that wait for one read barrier resume together. So the first slices also share a budget of work in each turn.
 
 import { FairSlicer, Shares, turnsOf, type Runtime } from "../runtime/index.js";
-import { isFailed, RangeStepAt, readTxn, SLICE_WORK, StepKind } from "../kvraft/internal.js";
+import {
+  changesToIndex,
+  INDEXED_PER_SLICE,
+  isFailed,
+  RangeStepAt,
+  readTxn,
+  SLICE_WORK,
+  StepKind,
+} from "../kvraft/internal.js";
 import type { Branches, EtcdTxnResult, KVServer, KvStore } from "../kvraft/internal.js";
 import { errorOfFailure } from "./errors.js";
 
@@ -55,6 +63,10 @@ export class SlicedReads {
   /** See `Replica.read`. */
   async run(txn: Branches, call: Reader | undefined, ignoresCompaction: boolean): Promise<EtcdTxnResult> {
     const holder = call?.holder ?? "";
+    const { server, store } = this.#replica;
+    const unindexed = server.isReadable && !isPointRead(txn) ? changesToIndex(store.view, txn) : 0;
+    if (unindexed > 0) await this.#indexHistory(unindexed, call);
+
     let hasSlot = false;
     try {
       for (;;) {
@@ -84,6 +96,17 @@ export class SlicedReads {
       }
     } finally {
       if (hasSlot) this.#largeReads.change(holder, -1);
+    }
+  }
+
+  /** Adds about `count` changes to the history's index by key, for a read at an earlier revision. */
+  async #indexHistory(count: number, call: Reader | undefined): Promise<void> {
+    for (let left = count; left > 0; left -= INDEXED_PER_SLICE) {
+      await this.pause(call?.holder ?? "");
+      call?.signal.throwIfAborted();
+      const slice = Math.min(Math.ceil(left), INDEXED_PER_SLICE);
+      const hasMore = await this.#replica.whenReadable(() => this.#replica.store.history.index(slice));
+      if (!hasMore) return;
     }
   }
 

@@ -94,7 +94,15 @@ export { fromStored, undecoded } from "./store/items/stored-value.js";
 // Reading and sorting ranges for etcd's API.
 export { byNumber, sortRefs } from "./store/etcd/merge-sort.js";
 export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";
-export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
+export {
+  changesToIndex,
+  INDEXED_PER_SLICE,
+  MAX_COPIED_ROWS,
+  readTxn,
+  SLICE_WORK,
+  type FoundItems,
+  type LocalRangeResult,
+} from "./store/etcd/reads.js";
 
 // The history and watches.
 export { itemBeforeAppend, pastOf, type Past, type PastChanges } from "./store/history/change-log.js";

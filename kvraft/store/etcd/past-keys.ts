@@ -11,116 +11,168 @@
 //   6          put "x"      "abc"            "x"
 //
 // At revision 4, the text was the first 2 characters of "abc".
+//
+// A read finds those changes through the history's index by key, and so visits only the keys of its own page. If that
+// index is not up to date, the read scans all changes after its revision, and builds an index of its range.
 
+import { bisect } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";
-import type { PastChanges } from "../history/change-log.js";
+import { ChangeIndex, firstFrom, type FrozenIndex, type KeyChanges } from "../history/change-index.js";
+import { isAppend } from "../history/change-log.js";
+import type { IndexedChanges } from "../history/history.js";
 import { lazyItemBefore } from "../item-refs.js";
 import type { Item } from "../items/items.js";
-import { PackedMap } from "../packed-map.js";
+import type { KnownCounts } from "./known-counts.js";
 import type { Keys, Work } from "./ranges.js";
 
 /** Scanning a change of the history takes this fraction of the time for visiting a key. */
 export const SCAN_WORK = 1 / 8;
 /** The work of a scan is yielded once for this many changes. */
 const SCAN_LUMP = 2048;
-/** The work of noting a changed key, and of looking it up in the store. */
-const CHANGED_KEY_WORK = 3;
-
-/** An entry of a `PackedMap`: a key that has changed, and as `value` the index of its first change in the history. */
-interface FirstChange {
-  readonly key: ByteString;
-  readonly value: number;
-}
+/** The work of adding a change to an index, or of looking a changed key up in the history and the store. */
+export const CHANGED_KEY_WORK = 3;
 
 /**
- * Returns the keys in [from, to) as they were at `revision`. The result knows no other range. `keys` are the present
- * keys, and `changes` must include all changes after `revision`.
+ * Returns the keys in [from, to) as they were at `revision`. The result knows no other range. `present` are the present
+ * keys, and `history` must include all changes after `revision`.
  */
 export function* keysAt(
-  keys: Keys,
-  changes: PastChanges,
+  present: Keys,
+  history: IndexedChanges,
+  knownCounts: KnownCounts,
   revision: number,
-  from: ByteString,
-  to: ByteString,
+  [from, to]: readonly [from: ByteString, to: ByteString],
 ): Work<Keys> {
-  // For each key that has changed after `revision`, the index of its first such change.
-  const firstChanges = new PackedMap();
-  // For each key whose first change is an append, the index of the change that has the later text. Until one is found,
-  // it is `storeIndex`, which is no valid index and means that the store has the text.
-  const laterTexts = new PackedMap();
-  const storeIndex = changes.length;
-  let count = keys.countIn(from, to);
+  const { changes, byKey } = history;
+  const isEmpty = to !== "" && from >= to;
+  if (isEmpty) return present;
+  const firstIndex = firstIndexAfter(history, revision);
 
-  for (let i = 0; i < changes.length; i++) {
+  // The count takes a walk over the index: from an earlier page to this one, or else over the whole range. The index
+  // also has the keys that changed only before `revision`, so after few changes a scan is cheaper than a long walk.
+  const known = knownCounts.nearest(revision, from, to);
+  const [walkFrom, walkTo] = known === undefined ? [from, to] : [known.from, from];
+  const scanWork = (changes.length - firstIndex) * CHANGED_KEY_WORK;
+  const usesIndex = byKey !== undefined && byKey.countIn(walkFrom, walkTo) <= scanWork;
+
+  const index = usesIndex ? byKey : yield* indexRange(history, firstIndex, from, to);
+  const past = new PastKeys(present, history, index, revision);
+  let count: number;
+  if (known?.from === from) {
+    count = known.count;
+  } else {
+    const continuesList = usesIndex && known !== undefined;
+    count = continuesList ? known.count - (yield* past.count(known.from, from)) : yield* past.count(from, to);
+    // A range of one key has no next page.
+    if (count > 1) knownCounts.add({ revision, from, to, count });
+  }
+  return { get: (key) => past.get(key), from: (key) => past.from(key), countIn: () => count };
+}
+
+/** Scans the changes from `firstIndex` on, and indexes those in [from, to). */
+function* indexRange(history: IndexedChanges, firstIndex: number, from: ByteString, to: ByteString): Work<FrozenIndex> {
+  const { changes, firstPosition } = history;
+  const index = new ChangeIndex();
+  for (let i = firstIndex; i < changes.length; i++) {
     if (i % SCAN_LUMP === SCAN_LUMP - 1) yield SCAN_LUMP * SCAN_WORK;
     const key = changes.keyAt(i);
     if (key < from || (to !== "" && key >= to)) continue;
-    // The lookups below are slower than the scan, so offer a pause for each change in the range.
-    yield 0;
-
-    const isFirstChange = firstChanges.get(key) === undefined;
-    const awaitsLaterText = !isFirstChange && laterTexts.get(key) === storeIndex;
-    if (!isFirstChange && !awaitsLaterText) continue;
-    const { before, appendedAt: lengthBeforeAppend, revision: changedAt } = changes.at(i);
-    if (changedAt <= revision) continue;
-
-    const isAppend = lengthBeforeAppend >= 0;
-    const existedBefore = before !== null;
-    if (isFirstChange) {
-      firstChanges.set(key, i);
-      if (isAppend) laterTexts.set(key, storeIndex);
-      const existsNow = keys.get(key) !== undefined;
-      count += Number(existedBefore) - Number(existsNow);
-      yield CHANGED_KEY_WORK;
-    } else if (!isAppend && existedBefore) {
-      laterTexts.set(key, i);
-    }
+    index.addChange(key, firstPosition + i);
+    yield CHANGED_KEY_WORK;
   }
-
-  const itemWithLaterText = (key: ByteString): Item => {
-    const index = laterTexts.get(key) as number;
-    return (index === storeIndex ? keys.get(key) : lazyItemBefore(changes, index)) as Item;
-  };
-  // Returns undefined if the key did not exist yet. `lazyItemBefore` asks for the later text only for an append.
-  const pastItemOf = ({ key, value: index }: FirstChange): Item | undefined =>
-    lazyItemBefore(changes, index, () => itemWithLaterText(key)) ?? undefined;
-
-  return {
-    get(key) {
-      const index = firstChanges.get(key);
-      return index === undefined ? keys.get(key) : pastItemOf({ key, value: index });
-    },
-    // The only range that may be asked for is [from, to).
-    countIn: () => count,
-    from: (key) => merge(keys.from(key), firstChanges.from(key), pastItemOf),
-  };
+  return index;
 }
 
-/**
- * Merges the present items with the changed keys, whose past items replace them. Both lists are sorted by key. As in
- * `Keys.from`, a null stands for a skipped key, which here includes a key that did not exist yet.
- */
-function* merge(
-  presentItems: Iterable<Item | null>,
-  changedKeys: Iterator<FirstChange, void>,
-  pastItemOf: (change: FirstChange) => Item | undefined,
-): Generator<Item | null> {
-  const items = presentItems[Symbol.iterator]() as Iterator<Item | null, void>;
-  // Each of these two is undefined once its list has ended.
-  let present = items.next().value;
-  let changed = changedKeys.next().value;
+/** Returns the index of the first change after `revision`. */
+function firstIndexAfter({ changes }: IndexedChanges, revision: number): number {
+  return bisect(0, changes.length, (i) => changes.revisionAt(i) > revision);
+}
 
-  while (changed !== undefined) {
-    if (present !== undefined && (present === null || present.key < changed.key)) {
-      yield present;
-      present = items.next().value;
-      continue;
-    }
+/** The present keys, with the changes after `revision` undone. */
+class PastKeys {
+  readonly #present: Keys;
+  readonly #history: IndexedChanges;
+  readonly #index: FrozenIndex;
+  readonly #revision: number;
+  readonly #firstIndex: number;
 
-    yield pastItemOf(changed) ?? null;
-    if (present?.key === changed.key) present = items.next().value;
-    changed = changedKeys.next().value;
+  constructor(present: Keys, history: IndexedChanges, index: FrozenIndex, revision: number) {
+    this.#present = present;
+    this.#history = history;
+    this.#index = index;
+    this.#revision = revision;
+    this.#firstIndex = firstIndexAfter(history, revision);
   }
 
-  for (; present !== undefined; present = items.next().value) yield present;
+  get(key: ByteString): Item | undefined {
+    const entry = this.#index.find(key);
+    const present = this.#present.get(key);
+    if (entry === undefined) return present;
+    const steps = this.#undo(entry, present);
+    let step = steps.next();
+    while (step.done !== true) step = steps.next();
+    return step.value;
+  }
+
+  *count(from: ByteString, to: ByteString): Work<number> {
+    const { changes } = this.#history;
+    const revision = this.#revision;
+    let count = this.#present.countIn(from, to);
+    for (const entry of this.#index.from(from)) {
+      if (to !== "" && entry.key >= to) break;
+      const change = this.#changeAfter(entry, this.#firstIndex - 1);
+      if (change === undefined) {
+        yield 0;
+        continue;
+      }
+      const item = this.#present.get(entry.key);
+      const existsNow = item !== undefined;
+      // Most keys were only overwritten, which their age shows without decoding the change.
+      const existedBefore = (existsNow && item.created <= revision) || changes.at(change).before !== null;
+      count += Number(existedBefore) - Number(existsNow);
+      yield CHANGED_KEY_WORK;
+    }
+    return count;
+  }
+
+  /**
+   * Merges the present items with the index, both of which are sorted by key. As in `Keys.from`, a null stands for a
+   * skipped key, which here includes a key that did not exist yet.
+   */
+  *from(start: ByteString): Generator<Item | null> {
+    const items = this.#present.from(start)[Symbol.iterator]() as Iterator<Item | null, void>;
+    // This is undefined once the items have ended.
+    let item = items.next().value;
+    for (const entry of this.#index.from(start)) {
+      for (; item === null || (item !== undefined && item.key < entry.key); item = items.next().value) yield item;
+
+      const present = item?.key === entry.key ? item : undefined;
+      yield (yield* this.#undo(entry, present)) ?? null;
+      if (present !== undefined) item = items.next().value;
+    }
+    for (; item !== undefined; item = items.next().value) yield item;
+  }
+
+  /** Returns a key's past item, or undefined if it was absent. It yields a null for each append that it passes. */
+  *#undo(entry: KeyChanges, present: Item | undefined): Generator<null, Item | undefined> {
+    const { changes } = this.#history;
+    const first = this.#changeAfter(entry, this.#firstIndex - 1);
+    if (first === undefined) return present;
+
+    // `lazyItemBefore` asks for the later item only if the first change is an append.
+    let whole: number | undefined = first;
+    while (whole !== undefined && isAppend(changes.at(whole).appendedAt)) {
+      whole = this.#changeAfter(entry, whole);
+      yield null;
+    }
+    const laterItem = (): Item => (whole === undefined ? present : lazyItemBefore(changes, whole)) as Item;
+    return lazyItemBefore(changes, first, laterItem) ?? undefined;
+  }
+
+  /** Returns the index in `changes` of a key's first change after the one at `index`, if it has any. */
+  #changeAfter(entry: KeyChanges, index: number): number | undefined {
+    const { changes, firstPosition } = this.#history;
+    const position = entry.positions[firstFrom(entry, firstPosition + index + 1)] ?? Infinity;
+    return position < firstPosition + changes.length ? position - firstPosition : undefined;
+  }
 }

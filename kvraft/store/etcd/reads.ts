@@ -6,10 +6,11 @@
 // A result of few keys is copied into rows. A result of many keys is not: it refers to the items in the store's memory,
 // which a snapshot then protects from later writes. past-keys.ts has the view of an earlier revision.
 
-import type { WorkBudget } from "../../../runtime/index.js";
+import { getOrMake, type WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeFlag, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
 import type {
   Branches,
+  ByteString,
   EtcdStep,
   EtcdTxnResult,
   Failed,
@@ -19,10 +20,12 @@ import type {
   TxnStep,
 } from "../../etcd-commands.js";
 import { PastChanges } from "../history/change-log.js";
+import type { History, IndexedChanges } from "../history/history.js";
 import type { VisibleItems } from "../item-map.js";
 import type { ItemRefs } from "../item-refs.js";
 import type { StoreView } from "../reads.js";
-import { keysAt, SCAN_WORK } from "./past-keys.js";
+import { KnownCounts } from "./known-counts.js";
+import { CHANGED_KEY_WORK, keysAt, SCAN_WORK } from "./past-keys.js";
 import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
 
 /** One slice visits this many keys, which takes a few milliseconds. */
@@ -30,7 +33,15 @@ export const SLICE_WORK = 8192;
 /** One read copies at most this many keys into rows, which spares a small read the snapshot. */
 export const MAX_COPIED_ROWS = 128;
 
-const NO_CHANGES = new PastChanges();
+/** One slice adds this many changes to the history's index by key. */
+export const INDEXED_PER_SLICE = 2048;
+/** A read indexes up to this many changes for each changed key in its ranges. See `changesToIndex`. */
+const INDEXED_PER_KEY = 4;
+
+const NO_CHANGES: IndexedChanges = { changes: new PastChanges(), firstPosition: 0, byKey: undefined };
+
+/** A restore replaces a store's history, and with it these counts. */
+const knownCounts = new WeakMap<History, KnownCounts>();
 
 /** References to the store's items, which no later write changes. */
 export interface FoundItems {
@@ -47,8 +58,8 @@ interface Source {
   readonly revision: number;
   /** The oldest revision that can be read. */
   readonly oldest: number;
-  /** The part of the history that is needed to go back to the earliest revision that this transaction asks for. */
-  readonly changes: PastChanges;
+  /** Returns the keys of a range at an earlier revision, given the present ones. */
+  readonly keysAt: (present: Keys, revision: number, step: RangeStep) => Work<Keys>;
   /** The number of keys that the read has found so far, in all of its ranges. */
   keysFound: number;
 }
@@ -63,13 +74,9 @@ export function* readTxn(
   txn: Branches,
   budget?: WorkBudget,
 ): Generator<void, EtcdTxnResult | Failed, void> {
-  const { compacted, history, items, revision } = view;
-  // The history begins with the changes of revision `history.oldest`. Undoing those too gives the revision before it.
-  const oldest = Math.max(compacted, history.oldest - 1);
-  const earliestRead = earliestRevisionRead(txn, oldest, revision);
-  const changes = earliestRead < revision ? history.after(earliestRead) : NO_CHANGES;
-  const live = { keys: keysOf(items), revision, oldest, changes, keysFound: 0 };
-  budget?.spend(changes.length * SCAN_WORK);
+  const { items, revision } = view;
+  const oldest = oldestRevisionOf(view);
+  const live = { keys: keysOf(items), revision, oldest, keysAt: openPast(view, txn, budget), keysFound: 0 };
 
   if (!isSurelyLarge(items, txn)) {
     const result = runOneSlice(run(live, txn), budget);
@@ -89,6 +96,69 @@ export function* readTxn(
 }
 
 /**
+ * Returns how many changes the caller should add to the history's index by key, in slices, before it calls `readTxn`.
+ *
+ * With the index, a read at an earlier revision visits only its own keys, and without, it scans all later changes. But
+ * a long history takes far longer to index than one such scan. So each read indexes for about as long as a few of its
+ * scans would take, and the index is complete soon if the reads go on.
+ */
+export function changesToIndex(view: StoreView, txn: Branches): number {
+  const { history, items } = view;
+  const ranges = pastRangesIn(view, txn);
+  if (ranges.length === 0) return 0;
+  const earliest = earliestRevisionOf(ranges);
+  const unindexed = history.countUnindexedFrom(earliest + 1);
+  if (unindexed <= INDEXED_PER_SLICE) return 0;
+
+  const changes = history.countAfter(earliest);
+  // A page of a list is one range, and counting thousands would block the event loop.
+  const keys = items.countIn(...boundsOf(ranges[0] as RangeStep));
+  return Math.min(unindexed, changes * SCAN_WORK + Math.min(changes, keys) * INDEXED_PER_KEY);
+}
+
+/** Takes the view of the history that a transaction's ranges at earlier revisions need, and returns their reader. */
+function openPast(view: StoreView, txn: Branches, budget: WorkBudget | undefined): Source["keysAt"] {
+  const { history } = view;
+  const ranges = pastRangesIn(view, txn);
+  if (ranges.length === 0) return readerOf(history, NO_CHANGES);
+
+  const earliest = earliestRevisionOf(ranges);
+  const unindexed = history.countUnindexedFrom(earliest + 1);
+  const isIndexNear = unindexed <= INDEXED_PER_SLICE;
+  if (isIndexNear && unindexed > 0) {
+    history.index();
+    budget?.spend(unindexed * CHANGED_KEY_WORK);
+  }
+  // One get ends within the first slice, so it needs no view, whose size grows with the number of changes.
+  if (isIndexNear && isOneGet(txn)) return (_, at, step) => liveKeyAt(view, at, step[RangeStepAt.key]);
+
+  const past = history.indexedAfter(earliest);
+  if (past.byKey === undefined) budget?.spend(past.changes.length * SCAN_WORK);
+  return readerOf(history, past);
+}
+
+function readerOf(history: History, past: IndexedChanges): Source["keysAt"] {
+  return (present, at, step) => {
+    const counts = getOrMake(knownCounts, history, () => new KnownCounts());
+    return keysAt(present, past, counts, at, boundsOf(step));
+  };
+}
+
+/** Returns one key at an earlier revision, from the live store. The result knows no other key. */
+function* liveKeyAt({ history, items }: StoreView, revision: number, key: ByteString): Work<Keys> {
+  const item = history.itemAt(key, revision, (each) => items.get(each));
+  const found = item === null ? [] : [item];
+  yield CHANGED_KEY_WORK;
+  return { get: () => found[0], from: () => found, countIn: () => found.length };
+}
+
+/** Whether a transaction only gets one key. */
+function isOneGet([compares, success]: Branches): boolean {
+  const step = compares.length === 0 && success.length === 1 ? success[0] : undefined;
+  return step?.[0] === StepKind.range && step[RangeStepAt.rangeEnd] === "";
+}
+
+/**
  * Keeps the items to which a result refers unchanged. Taking a snapshot makes later writes copy the store's memory
  * instead of changing it. The snapshot itself is not needed.
  */
@@ -96,15 +166,27 @@ function protectFromWrites(items: StoreView["items"]): void {
   items.copy();
 }
 
-/** Returns the lowest revision, from `oldest` on, that a range in any branch asks for, and at most `current`. */
-function earliestRevisionRead(txn: Branches, oldest: number, current: number): number {
-  let earliest = current;
-  for (const step of rangesIn([...txn[BranchesAt.success], ...txn[BranchesAt.failure]])) {
-    // A revision of 0 stands for the current one.
-    const wanted = step[RangeStepAt.revision];
-    if (wanted > 0 && wanted >= oldest) earliest = Math.min(earliest, wanted);
-  }
-  return earliest;
+/** Returns the oldest revision that can be read. */
+function oldestRevisionOf({ compacted, history }: StoreView): number {
+  // The history begins with the changes of revision `history.oldest`. Undoing those too gives the revision before it.
+  return Math.max(compacted, history.oldest - 1);
+}
+
+/** Returns the ranges, in any branch, that ask for an earlier revision which can still be read. */
+function pastRangesIn(view: StoreView, txn: Branches): RangeStep[] {
+  // A revision of 0 stands for the current one.
+  const oldest = Math.max(1, oldestRevisionOf(view));
+  return rangesIn([...txn[BranchesAt.success], ...txn[BranchesAt.failure]]).filter(
+    (step) => step[RangeStepAt.revision] >= oldest && step[RangeStepAt.revision] < view.revision,
+  );
+}
+
+function earliestRevisionOf(ranges: readonly RangeStep[]): number {
+  return Math.min(...ranges.map((step) => step[RangeStepAt.revision]));
+}
+
+function boundsOf(step: RangeStep): [from: ByteString, to: ByteString] {
+  return boundsOfRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
 }
 
 /**
@@ -183,11 +265,7 @@ function* runBranch(source: Source, [, success, failure]: Branches, path: boolea
     const at = step[RangeStepAt.revision] || revision;
     if (at > revision) return { failure: Failure.futureRevision };
     if (at < oldest) return { failure: Failure.compacted };
-    let { keys } = source;
-    if (at !== revision) {
-      const [from, to] = boundsOfRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
-      keys = yield* keysAt(keys, source.changes, at, from, to);
-    }
+    const keys = at === revision ? source.keys : yield* source.keysAt(source.keys, at, step);
 
     const [items, more, count] = yield* findRange(keys, step);
     const keysOnly = isKeysOnly(step);

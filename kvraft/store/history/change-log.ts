@@ -102,6 +102,11 @@ const DROPPED = pastOf(0, "", null);
 
 const segmentOf = (position: number): number => Math.floor(position / SEGMENT_CHANGES);
 
+function summaryIn({ slots, bytes }: Page<Past>, position: number): Summary {
+  const slot = slots[position % SEGMENT_CHANGES] as number | Past;
+  return typeof slot === "number" ? readSummary(reader.open(bytes, slot)) : summaryOf(slot);
+}
+
 /** An immutable view of consecutive changes. A change is decoded each time it is read. */
 export class PastChanges implements Iterable<Past> {
   readonly length: number;
@@ -123,6 +128,12 @@ export class PastChanges implements Iterable<Past> {
   keyAt(index: number): string {
     const position = this.#start + index;
     return (this.#segments[segmentOf(position)] as Page<Past>).keyAt(position % SEGMENT_CHANGES);
+  }
+
+  /** Like `at(index).revision`, without decoding the change's item. */
+  revisionAt(index: number): number {
+    const position = this.#start + index;
+    return summaryIn(this.#segments[segmentOf(position)] as Page<Past>, position).revision;
   }
 
   slice(start: number): PastChanges {
@@ -161,9 +172,7 @@ export class ChangeLog {
   }
 
   summaryAt(position: number): Summary {
-    const { slots, bytes } = this.#segmentAt(position);
-    const slot = slots[position % SEGMENT_CHANGES] as number | Past;
-    return typeof slot === "number" ? readSummary(reader.open(bytes, slot)) : summaryOf(slot);
+    return summaryIn(this.#segmentAt(position), position);
   }
 
   /**

@@ -25,6 +25,7 @@
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
+import { ChangeIndex, firstFrom, type FrozenIndex } from "./change-index.js";
 import {
   ChangeLog,
   isAppend,
@@ -36,37 +37,6 @@ import {
   type Summary,
 } from "./change-log.js";
 import type { Item, Lookup } from "../items/items.js";
-import type { RecordFormat } from "../tree/records.js";
-import { SortedList } from "../tree/sorted-list.js";
-
-/** An entry of the index by key. */
-interface KeyChanges {
-  readonly key: string;
-  /** Always 0. The B+tree that holds the index requires this field in every record. */
-  readonly modified: number;
-  /** The positions of the key's changes in the undo log, ascending. */
-  readonly positions: number[];
-  /** The number of elements at the start of `positions` whose changes have been compacted. */
-  first: number;
-}
-
-/** An index entry with more positions than this is not packed into bytes, so that adding one takes constant time. */
-const MAX_PACKED_POSITIONS = 16;
-
-const KEY_CHANGES_RECORD: RecordFormat<KeyChanges> = {
-  fits: ({ positions }) => positions.length <= MAX_PACKED_POSITIONS,
-  write({ first, modified, positions }, output): void {
-    // The tree requires every record to begin with two numbers, which for an item are its version and `modified`.
-    output.number(first);
-    output.number(modified);
-    for (const position of positions) output.number(position);
-  },
-  read(key, input): KeyChanges {
-    const entry: KeyChanges = { key, first: input.number(), modified: input.number(), positions: [] };
-    while (input.bytesLeft > 0) entry.positions.push(input.number());
-    return entry;
-  },
-};
 
 /**
  * A key's full text after a run of appends, and the position of the change that ends the run. Earlier values are its
@@ -89,6 +59,15 @@ interface Reserved {
   readonly estimatedBytes: number;
   next: number;
   readonly last: number;
+}
+
+/** The latest changes, which later writes and compactions do not affect. */
+export interface IndexedChanges {
+  readonly changes: PastChanges;
+  /** The position in the undo log of `changes.at(0)`. */
+  readonly firstPosition: number;
+  /** It also has earlier changes than `changes` does. */
+  readonly byKey: FrozenIndex | undefined;
 }
 
 /** The result of a search that has found no change. Positions start at 1. */
@@ -132,7 +111,7 @@ export class History {
   #reserved: Reserved[] = [];
   /** The limit of bytes that the caller has passed most recently. */
   #maxBytes = Infinity;
-  #byKey = new SortedList(KEY_CHANGES_RECORD);
+  #byKey = new ChangeIndex();
   /** The index by key covers the undo log up to this position. */
   #indexedTo = 0;
   /** The oldest revision that has not been compacted. The history holds all changes from it on. */
@@ -271,22 +250,8 @@ export class History {
     const summary = this.#summaryAt(position);
     this.#addToSize(summary, -1);
     this.oldest = summary.revision + 1;
-    if (position <= this.#indexedTo) this.#unindexFirst(this.#changes.keyAt(position));
+    if (position <= this.#indexedTo) this.#byKey.dropChange(this.#changes.keyAt(position));
     this.#changes.dropFirst();
-  }
-
-  /** Removes a key's oldest change from the index. */
-  #unindexFirst(key: string): void {
-    const entry = this.#byKey.find(key) as KeyChanges;
-    entry.first++;
-    if (entry.first === entry.positions.length) return this.#byKey.delete(entry);
-
-    // Shift the array only once half of it is compacted, so that a removal takes constant time on average.
-    if (2 * entry.first >= entry.positions.length) {
-      entry.positions.splice(0, entry.first);
-      entry.first = 0;
-    }
-    this.#byKey.add(entry);
   }
 
   /** Compacts everything, in one step. `revision` is the store's newest. */
@@ -344,7 +309,7 @@ export class History {
   // ---- the index by key ---------------------------------------------------------------------------------------------
 
   #dropIndex(): void {
-    if (this.#byKey.size > 0) this.#byKey = new SortedList(KEY_CHANGES_RECORD);
+    if (this.#byKey.size > 0) this.#byKey = new ChangeIndex();
     this.#indexedTo = 0;
   }
 
@@ -366,12 +331,7 @@ export class History {
     const { base, last } = this.#changes;
     const first = Math.max(base, this.#indexedTo) + 1;
     const end = Math.min(last, first + count - 1);
-    for (let position = first; position <= end; position++) {
-      const key = this.#keyAt(position);
-      const entry: KeyChanges = this.#byKey.find(key) ?? { key, first: 0, modified: 0, positions: [] };
-      entry.positions.push(position);
-      this.#byKey.add(entry);
-    }
+    for (let position = first; position <= end; position++) this.#byKey.addChange(this.#keyAt(position), position);
     this.#indexedTo = end;
     return end < last;
   }
@@ -548,6 +508,19 @@ export class History {
     return this.#changes.from(position);
   }
 
+  /** Like `after`, with a view of the index by key if that is up to date. */
+  indexedAfter(revision: number): IndexedChanges {
+    const changes = this.after(revision);
+    const { last } = this.#changes;
+    const byKey = this.#indexedTo === last ? this.#byKey.freeze() : undefined;
+    return { changes, firstPosition: last + 1 - changes.length, byKey };
+  }
+
+  /** Returns the number of changes after `revision`. */
+  countAfter(revision: number): number {
+    return this.#changes.last + 1 - this.#positionOf(revision + 1);
+  }
+
   /** Returns the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
   newest(maxBytes: number): { readonly oldest: number; readonly changes: PastChanges } {
     const { base, last } = this.#changes;
@@ -568,9 +541,4 @@ export class History {
     const oldest = leftOut === base ? this.oldest : this.#summaryAt(leftOut).revision + 1;
     return { oldest, changes: this.#changes.from(leftOut + 1) };
   }
-}
-
-/** Binary search: returns the index of a key's first change at or after the undo log position `position`. */
-function firstFrom({ first, positions }: KeyChanges, position: number): number {
-  return bisect(first, positions.length, (i) => (positions[i] as number) >= position);
 }

@@ -112,9 +112,9 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "return Float64Array.from(found);",
   ]),
   watched("index-keeps-compacted-changes", "compaction removes the wrong positions from the history's index", 200, [
-    HISTORY,
-    "entry.positions.splice(0, entry.first);",
-    "entry.positions.splice(0, entry.first + 1);",
+    "kvraft/store/history/change-index.ts",
+    "positions.slice(first)",
+    "positions.slice(first + 1)",
   ]),
   watched("old-append-shows-later-text", "a late watch sees text that was appended after the revision", 100, [
     HISTORY,
@@ -134,7 +134,7 @@ export const scaleLoadMutants: readonly Mutant[] = [
   watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [
     HISTORY,
     "isReverse ? this.#byKey.below(bound) : this.#byKey.from(bound)",
-    "[] as KeyChanges[]",
+    "[] as { key: string }[]",
   ]),
   watched("next-page-skips-a-revision", "a watch that catches up in pages loses a revision between them", 100, [
     "kvraft/store/reads.ts",
