@@ -12,8 +12,12 @@ import { MetaAt, metaChecksum, PAGE_HEADER_BYTES, PageAt, PageKind, VERSION } fr
 export interface Row {
   readonly key: Uint8Array;
   readonly valueBytes: number;
-  /** Encodes the value. Only the second pass calls it. */
-  value(): Uint8Array;
+  /** Encodes the value into a node at `offset`, and returns its length. Only the second pass calls it. */
+  writeValue(node: Buffer, offset: number): number;
+}
+
+export function rowOf(key: Uint8Array, value: Buffer): Row {
+  return { key, valueBytes: value.length, writeValue: (node, offset) => value.copy(node, offset) };
 }
 
 /** Returns a bucket's rows in the order of their keys. It is called once for each pass. */
@@ -121,7 +125,7 @@ function* encodeFile(trees: readonly Tree[], pageCount: number): Generator<Buffe
 function rowOfBucket({ name, leaves, branches }: Tree): Row {
   const header = Buffer.alloc(BUCKET_HEADER_BYTES);
   header.writeBigUInt64LE(BigInt(((branches.at(-1) ?? leaves[0]) as TreeNode).id));
-  return { key: Buffer.from(name), valueBytes: header.length, value: () => header };
+  return rowOf(Buffer.from(name), header);
 }
 
 type Place = Pick<TreeNode, "id" | "pages">;
@@ -154,9 +158,9 @@ function encodeLeaf(place: Place, rows: readonly Row[], flags = 0): Buffer {
   let dataAt = PAGE_HEADER_BYTES + rows.length * ELEMENT_BYTES;
   for (const [i, row] of rows.entries()) {
     const { key, valueBytes } = row;
-    const value = row.value();
-    if (value.length !== valueBytes) {
-      throw new InvariantError(`a row of an etcd snapshot has ${value.length} bytes instead of ${valueBytes}`);
+    const writtenBytes = row.writeValue(node, dataAt + key.length);
+    if (writtenBytes !== valueBytes) {
+      throw new InvariantError(`a row of an etcd snapshot has ${writtenBytes} bytes instead of ${valueBytes}`);
     }
     const element = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
     node.writeUInt32LE(flags, element + LeafAt.flags);
@@ -164,7 +168,6 @@ function encodeLeaf(place: Place, rows: readonly Row[], flags = 0): Buffer {
     node.writeUInt32LE(key.length, element + LeafAt.keyBytes);
     node.writeUInt32LE(valueBytes, element + LeafAt.valueBytes);
     node.set(key, dataAt);
-    node.set(value, dataAt + key.length);
     dataAt += key.length + valueBytes;
   }
   return node;

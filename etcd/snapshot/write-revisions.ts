@@ -37,7 +37,8 @@ const ABSENT = 0;
 class Undone {
   /**
    * For each changed key, the handle of its item before the changes that have been undone so far. Once the walk has
-   * finished, that is the key's item at the mark.
+   * finished, that is the key's item at the mark. A key that was created and has not changed since gets no entry, as
+   * its `modified` tells the same.
    */
   readonly atMark = new PackedMap();
   /** Two numbers for each version, newest first: the index of its change, and the handle of its item. */
@@ -128,7 +129,7 @@ export class FrozenKeys {
     // Collect the keys that have not changed since the mark, and then the changed keys as they were at the mark.
     let work = 0;
     for (const item of this.#items.scan()) {
-      if (item !== null && undone.atMark.get(item.key) === undefined) add(item);
+      if (item !== null && item.modified <= mark && undone.atMark.get(item.key) === undefined) add(item);
       work++;
       if (work % SLICE_ROWS === 0) yield;
     }
@@ -161,27 +162,31 @@ export class FrozenKeys {
     let bytes = 0;
     // The changes before index `end` have not been visited yet. The first inner loop moves `end` back by one revision.
     for (let end = changes.length; end > 0;) {
-      const { revision } = changes.at(end - 1);
-      const changesOfRevision: [index: number, afterHandle: number][] = [];
+      const revision = changes.revisionAt(end - 1);
+      const changesOfRevision: [index: number, afterHandle: number, needsEntry: boolean][] = [];
       let becomesMark = revision === this.#oldest;
 
       // Find the item that each change of this revision has left, and decide whether the walk stops here.
       for (; end > 0; end--) {
+        if (changes.revisionAt(end - 1) !== revision) break;
         const past = changes.at(end - 1);
-        if (past.revision !== revision) break;
-        const afterHandle = undone.atMark.get(past.key) ?? undone.keep(this.#items.get(past.key) ?? null);
-        const after = undone.itemOf(afterHandle);
+        const knownHandle = undone.atMark.get(past.key);
+        const after = knownHandle === undefined ? this.#presentItemAfter(past) : undone.itemOf(knownHandle);
+        const afterHandle = knownHandle ?? undone.keep(after);
+        const isUnchangedCreation = knownHandle === undefined && past.before === null && after?.modified === revision;
         const wasCreatedAndDeleted = past.before === null && after === null;
         // At a restored mark, a null `before` only means that the earlier item is unknown, so the delete is real.
-        if (!wasCreatedAndDeleted || revision === this.#restoredMark) changesOfRevision.push([end - 1, afterHandle]);
+        if (!wasCreatedAndDeleted || revision === this.#restoredMark) {
+          changesOfRevision.push([end - 1, afterHandle, !isUnchangedCreation]);
+        }
         bytes += after?.bytes ?? 0;
         becomesMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
         if (end % SLICE_CHANGES === 0) yield;
       }
 
       // Undo the changes, and keep their versions. The mark is not undone, and only its deletes are kept.
-      for (const [i, [index, afterHandle]] of changesOfRevision.entries()) {
-        if (!becomesMark) {
+      for (const [i, [index, afterHandle, needsEntry]] of changesOfRevision.entries()) {
+        if (!becomesMark && needsEntry) {
           // Only an append needs the item after it, which always exists, to recover the earlier value.
           const itemAfterAppend = (): Item => undone.itemOf(afterHandle) as Item;
           const before = lazyItemBefore(changes, index, itemAfterAppend);
@@ -196,6 +201,12 @@ export class FrozenKeys {
       if (becomesMark) return revision;
     }
     return this.#oldest;
+  }
+
+  /** Returns the item that a change has left, if its key has no entry in `atMark`. A newer item was created later. */
+  #presentItemAfter({ key, revision }: Past): Item | null {
+    const item = this.#items.get(key);
+    return item === undefined || item.modified > revision ? null : item;
   }
 }
 
@@ -227,7 +238,8 @@ function* inOrder(itemsAtMark: ItemRefs, undone: Undone, changes: PastChanges): 
     yield { revision: revisionOf(item), key: item.key, item };
   }
   for (let at = undone.versions.length - 2; at >= 0; at -= 2) {
-    const { revision, key } = changes.at(undone.versions.at(at));
-    yield { revision, key, item: undone.itemOf(undone.versions.at(at + 1)) };
+    const index = undone.versions.at(at);
+    const item = undone.itemOf(undone.versions.at(at + 1));
+    yield { revision: changes.revisionAt(index), key: changes.keyAt(index), item };
   }
 }

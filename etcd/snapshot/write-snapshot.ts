@@ -5,14 +5,13 @@
 import { createHash } from "node:crypto";
 
 import { borrowValue, etcdRowOf, fromByteString, PackedMap, toByteString, undecoded } from "../../kvraft/internal.js";
-import type { ByteString, Granted, KvStore } from "../../kvraft/internal.js";
+import type { ByteString, Granted, Item, KvStore } from "../../kvraft/internal.js";
 import { supports } from "../../service/internal.js";
 import { keyValueOf } from "../kv-responses.js";
-import type { KeyValue } from "../messages.js";
-import { delimitedBytes, encodeFrame, FRAME_HEADER_BYTES } from "../wire/protobuf-encode.js";
+import { encodeFrame, encodeKeyValueInto, FRAME_HEADER_BYTES, keyValueBytes } from "../wire/protobuf-encode.js";
 import { TYPES, type Type } from "../wire/schema.js";
 import { Bucket, COMPACTION_KEYS, REVISION_KEY_BYTES, REVISION_SEPARATOR, RevisionKeyAt, TOMBSTONE } from "./format.js";
-import { layOut, type Row, type Rows } from "./write-bolt.js";
+import { layOut, rowOf, type Row, type Rows } from "./write-bolt.js";
 import { FrozenKeys, SLICE_ROWS, type KeyVersion } from "./write-revisions.js";
 
 /** Estimates of the heap that the writer takes for a key, a change in the history, and a lease. */
@@ -94,10 +93,7 @@ export class SnapshotWriter {
       if (item === null) {
         yield rowOf(revisionKey(revision, sub, /* isDelete */ true), encode(TYPES.KeyValue, { key }));
       } else {
-        // The value is neither copied nor decoded to text, so it is read apart from the other fields.
-        const value = undecoded(borrowValue(item));
-        const withoutValue = keyValueOf(etcdRowOf(item, /* keysOnly */ true));
-        yield keyValueRow(revisionKey(revision, sub), { ...withoutValue, key, value });
+        yield itemRow(revisionKey(revision, sub), key, item);
       }
     }
     // etcd continues at the revision of the last row. A row without a key only raises that.
@@ -154,9 +150,9 @@ function timeLeftAt(leases: KvStore["leases"], nowMs: number): (lease: Granted) 
 
 function revisionKey(revision: number, sub: number, isDelete = false): Buffer {
   const key = Buffer.allocUnsafe(REVISION_KEY_BYTES + Number(isDelete));
-  key.writeBigInt64BE(BigInt(revision), RevisionKeyAt.revision);
+  writeInt64(key, revision, RevisionKeyAt.revision);
   key[RevisionKeyAt.separator] = REVISION_SEPARATOR;
-  key.writeBigInt64BE(BigInt(sub), RevisionKeyAt.sub);
+  writeInt64(key, sub, RevisionKeyAt.sub);
   if (isDelete) key[RevisionKeyAt.tombstone] = TOMBSTONE;
   return key;
 }
@@ -166,15 +162,21 @@ function encode(type: Type, message: object): Buffer {
   return (encodeFrame(type, message) as Buffer).subarray(FRAME_HEADER_BYTES);
 }
 
-function rowOf(key: Uint8Array, value: Uint8Array): Row {
-  return { key, valueBytes: value.length, value: () => value };
+/** Writes a non-negative safe integer in big-endian order, without making a bigint. */
+function writeInt64(target: Buffer, value: number, offset: number): void {
+  target.writeUInt32BE(Math.floor(value / 2 ** 32), offset);
+  target.writeUInt32BE(value >>> 0, offset + 4);
 }
 
-/** Measures the row without copying its value, whose field is a tag, a varint of its length, and its bytes. */
-function keyValueRow(key: Uint8Array, keyValue: KeyValue): Row {
-  const bytes = Buffer.byteLength(keyValue.value ?? "");
-  // An empty value has no field. The tag takes 1 byte.
-  const fieldBytes = bytes === 0 ? 0 : 1 + delimitedBytes(bytes);
-  const valueBytes = encode(TYPES.KeyValue, { ...keyValue, value: "" }).length + fieldBytes;
-  return { key, valueBytes, value: () => encode(TYPES.KeyValue, keyValue) };
+/** The first pass measures the row without reading its value, and the second copies that straight into the node. */
+function itemRow(rowKey: Uint8Array, key: ByteString, item: Item): Row {
+  const fields = Object.assign(keyValueOf(etcdRowOf(item, /* keysOnly */ true)), { key });
+  return {
+    key: rowKey,
+    valueBytes: keyValueBytes(fields, item.bytes),
+    writeValue(node, offset) {
+      const keyValue = Object.assign(fields, { value: undecoded(borrowValue(item)) });
+      return encodeKeyValueInto(node, offset, keyValue, item.bytes);
+    },
+  };
 }

@@ -210,7 +210,7 @@ function integerBytes(value: Int64): number {
 }
 
 /** Returns the size of a length and its bytes. */
-export const delimitedBytes = (length: number): number => varintBytes(length) + length;
+const delimitedBytes = (length: number): number => varintBytes(length) + length;
 
 function fieldBytes({ tag, kind, type }: Field, value: unknown): number {
   if (type !== undefined) return varintBytes(tag) + delimitedBytes(messageBytes(type, value as Message));
@@ -243,7 +243,11 @@ const [KEY_TAG, CREATED_TAG, MODIFIED_TAG, VERSION_TAG, VALUE_TAG, LEASE_TAG] = 
   ({ tag }) => tag,
 ) as [number, number, number, number, number, number];
 
-function keyValueBytes({ key, createRevision, modRevision, version, lease }: KeyValue, valueBytes: number): number {
+/** Returns the encoded size of a `KeyValue` whose value has `valueBytes`. It does not read that value. */
+export function keyValueBytes(
+  { key, createRevision, modRevision, version, lease }: KeyValue,
+  valueBytes: number,
+): number {
   return (
     (key === "" ? 0 : 1 + delimitedBytes(key.length)) +
     (createRevision ? 1 + varintBytes(createRevision) : 0) +
@@ -255,11 +259,27 @@ function keyValueBytes({ key, createRevision, modRevision, version, lease }: Key
 }
 
 function writeKeyValue(tag: number, keyValue: KeyValue, valueBytes: number): void {
-  const { key, createRevision, modRevision, version, value, lease } = keyValue;
   const length = keyValueBytes(keyValue, valueBytes);
   reserve(MAX_FIELD_HEAD_BYTES + length);
   writeVarint(tag);
   writeVarint(length);
+  writeKeyValueFields(keyValue, valueBytes);
+}
+
+/** Encodes a `KeyValue` into `target`, which must have room for it at `offset`. Returns its length. */
+export function encodeKeyValueInto(target: Buffer, offset: number, keyValue: KeyValue, valueBytes: number): number {
+  out = target as typeof out;
+  at = offset;
+  try {
+    writeKeyValueFields(keyValue, valueBytes);
+    return at - offset;
+  } finally {
+    reset();
+  }
+}
+
+function writeKeyValueFields(keyValue: KeyValue, valueBytes: number): void {
+  const { key, createRevision, modRevision, version, value, lease } = keyValue;
   if (key !== "") writeTaggedValue(KEY_TAG, key, key.length);
   if (createRevision) writeTaggedInteger(CREATED_TAG, createRevision);
   if (modRevision) writeTaggedInteger(MODIFIED_TAG, modRevision);

@@ -50,6 +50,19 @@ describe("the revisions in etcd's file", () => {
   );
 
   test(
+    "have the delete between two lives of a key",
+    etcdStory(async (scene) => {
+      const base = await begun(scene);
+      const clerk = scene.clerk();
+      await clerk.put("a", "1");
+      await clerk.delete("a");
+      await clerk.put("a", "2");
+      await clerk.put("b", "1");
+      expect((await exported(scene, base)).rows).toEqual(["1 a=1", "2 delete a", "3 a=2", "4 b=1"]);
+    }),
+  );
+
+  test(
     "begin at a transaction that writes a key twice, and keep its deletes",
     etcdStory(async (scene) => {
       const base = await begun(scene);
