@@ -22,6 +22,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "the same loads on kvraft and on etcd, or on a release: --rival 0.3.0",
     programs: [new URL("./etcd.js", import.meta.url)],
   },
+  "etcd-reads": {
+    about: "the CPU time of lists and gets at an earlier revision, and of a snapshot, beside etcd",
+    programs: [new URL("./etcd-reads.js", import.meta.url)],
+  },
   chart: {
     about: "draws the ratios of docs/reference/performance.md; --check only compares",
     programs: [new URL("./chart.js", import.meta.url)],
