@@ -32,6 +32,8 @@ async function startStore(runtime: Runtime, partBytes: number) {
   const startGroup = () => new ServiceCluster(runtime, 1, (context) => startShardServer({ ...context, ...settings }));
   const groups = { a: startGroup(), b: startGroup() };
 
+  /** The time that the reply to a read of the export takes. */
+  const owner = { readMs: 0 };
   const optionsOf = (link: Link = () => 0) => {
     const arrivals = new Map<string, Promise<void>>();
     const slowed = (end: ClientEnd) => ({
@@ -42,6 +44,7 @@ async function startStore(runtime: Runtime, partBytes: number) {
           const part = `${command[InstallAt.source]} ${command[InstallAt.offset]}`;
           await getOrMake(arrivals, part, () => clock.sleep(link(command[InstallAt.bytes].length)));
         }
+        if (method.endsWith("Ask") && args[0][0][0] === ShardKind.export) await clock.sleep(owner.readMs);
         return end.call(method, args);
       },
     });
@@ -55,16 +58,19 @@ async function startStore(runtime: Runtime, partBytes: number) {
   await operator.propose(moveShard({ ...(await operator.query()), groups: [a, b] }, 0, "b"));
 
   const events: MoveEvent[] = [];
-  const stop = new AbortController();
+  let stop = new AbortController();
   return {
     clock,
     groups,
-    events,
+    owner,
     clerk: makeShardClerk(optionsOf()),
     newClerk: () => makeShardClerk(optionsOf()),
     steps: () => events.map(({ step }) => step).filter((step) => step !== "blocked" && step !== "dropped"),
     problems: () => events.flatMap(({ problem }) => problem ?? []),
-    killMover: () => stop.abort(),
+    killMover() {
+      stop.abort();
+      stop = new AbortController();
+    },
     move: (link: Link, react?: (event: MoveEvent) => void) =>
       new ShardController(optionsOf(link)).resume({
         signal: stop.signal,
@@ -125,6 +131,16 @@ describe("a move over a thin link", () => {
       await writeDuring(store, moving, "acme/beat", 1, 2000);
       expect(store.steps()).toEqual(UNINTERRUPTED);
       expect(store.problems().filter((problem) => problem.includes("starts over"))).toEqual([]);
+    }),
+  );
+
+  test(
+    "does not call its owner silent while a part is crossing it",
+    story(256 << 10, async (store) => {
+      await fill(store, 1, 100_000);
+      store.owner.readMs = 3200;
+      await store.move(() => 0);
+      expect([store.steps(), store.problems()]).toEqual([UNINTERRUPTED, []]);
     }),
   );
 
@@ -192,6 +208,17 @@ describe("writers that no delay slows down enough", () => {
     }),
   );
 });
+
+test(
+  "the next mover continues the copy of a frozen shard, although it begins with a small part",
+  story(256 << 10, async (store) => {
+    await fill(store, 1, 100_000);
+    const dieWhenFrozen = ({ step }: MoveEvent) => void (step === "frozen" && store.killMover());
+    await expect(store.move(() => 0, dieWhenFrozen)).rejects.toMatchObject({ code: "ABORTED" });
+    await store.move(() => 0);
+    expect(store.steps()).toEqual(UNINTERRUPTED);
+  }),
+);
 
 test(
   "a copy that starts over says so",
