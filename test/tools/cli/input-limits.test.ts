@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { nearest } from "../../../runtime/index.js";
+import { readScript } from "../../../tools/inspector/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 import {
@@ -74,4 +75,17 @@ test("a value in UTF-16 is stored byte for byte, with a warning", async () => {
   const bytes = Buffer.from("\ufeffa", "utf16le").swap16();
   expect((await run(["put", "k", "-", ...store], bytes)).err).toContain("standard input looks like UTF-16");
   expect(JSON.parse((await kvraft(["get", "k", "--json", ...store])).out).base64).toBe(bytes.toString("base64"));
+});
+
+test("an error of check names standard input, and a history that is too large is not called unreadable", async () => {
+  expectRefusal(await run(["check", "-"], "["), /^kvraft: standard input: line 1/);
+  const file = fileWith("", 1024 * MIB);
+  expectRefusal(await kvraft(["check", file]), `${file}: it is larger than`);
+});
+
+test("a demo's script has limits on its size, lines and nesting", () => {
+  const read = (text: string, size?: number) => () => readScript(fileWith(text, size));
+  expect(read("", 5 * MIB)).toThrow("it is larger than 4 MiB");
+  expect(read(`servers 3\n${"/* ".repeat(MIB)}`)).toThrow("line 2 has more than 1000 characters");
+  expect(read(`// A lesson.\n{"happens":${nested(20_000)}}`)).toThrow("nested more than 100 levels deep");
 });

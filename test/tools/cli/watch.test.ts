@@ -4,7 +4,7 @@ import type { GroupStatus, NodeStatus } from "../../../server/index.js";
 import { loadBetween, transferCommand, viewOf } from "../../../server/monitoring/rates.js";
 import { LATENCY_STEPS_MS } from "../../../server/protocol/latency.js";
 import type { Sample } from "../../../server/protocol/status.js";
-import { plots } from "../../../tools/cli/cluster/live-status.js";
+import { plots, wrapped } from "../../../tools/cli/cluster/live-status.js";
 import { describe as tableOf } from "../../../tools/cli/cluster/status-table.js";
 
 /** Builds a sample of node `id` whose write latency histogram is `counts`. */
@@ -67,4 +67,13 @@ test("the table omits columns if the terminal is too narrow", () => {
   const narrow = tableOf(samples, 80).split("\n");
   expect(narrow[0]).toMatch(/^node +group +role .*release +version +keys +full +free disk +history$/);
   expect(Math.max(...narrow.map(({ length }) => length))).toBeLessThanOrEqual(80);
+});
+
+test("a long advice continues on indented lines that fit the screen", () => {
+  expect(wrapped("  node 2 is down: start it", 26)).toEqual(["  node 2 is down: start it"]);
+  expect(wrapped("  node 2 is down: start it, or replace it", 20)).toEqual([
+    "  node 2 is",
+    "    down: start it,",
+    "    or replace it",
+  ]);
 });

@@ -97,7 +97,7 @@ function headOf(samples: readonly Sample[], group: string): string {
 const INDENT = "    ";
 
 /** Breaks a line at spaces, because the screen would cut off the end of an advice. */
-function wrapped(line: string, columns: number): string[] {
+export function wrapped(line: string, columns: number): string[] {
   const help = Object.assign(new Help(), { minWidthToWrap: 1 });
   const [first = "", ...rest] = help
     .boxWrap(line, line.length <= columns ? columns : columns - INDENT.length)
