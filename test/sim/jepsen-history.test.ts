@@ -7,6 +7,7 @@ import { stepOf, type Step } from "../../sim/checker/model.js";
 import { pairOperations } from "../../sim/checker/operations.js";
 import { Shrinker } from "../../sim/checker/shrink.js";
 import { checkLinearizable, type CheckOptions, type HistoryEvent } from "../../sim/index.js";
+import { readEntries } from "../../tools/cli/history/entries.js";
 import { main } from "../../tools/cli/main.js";
 import { kvraft, type Outcome } from "../harness/process/command-line.js";
 
@@ -199,6 +200,17 @@ describe("kvraft check: limits", () => {
       code: 2,
       err: expect.stringContaining("--timeout"),
     });
+  });
+
+  test.each([
+    ["blank lines", `[${"\n".repeat(100)}]`],
+    ["events on one line", "{}".repeat(100)],
+    ["comments", `${";\n".repeat(50)}{:process 0}`],
+    ["other messages of a log", `${"INFO started\n".repeat(50)}0\t:invoke\t:read`],
+  ])("the deadline is checked among %s", async (_, text) => {
+    let checks = 0;
+    await readEntries(Buffer.from(text), () => void checks++);
+    expect(checks).toBeGreaterThanOrEqual(100);
   });
 
   test("an undecided history names the flag to raise", async () => {

@@ -89,3 +89,13 @@ test("a demo's script has limits on its size, lines and nesting", () => {
   expect(read(`servers 3\n${"/* ".repeat(MIB)}`)).toThrow("line 2 has more than 1000 characters");
   expect(read(`// A lesson.\n{"happens":${nested(20_000)}}`)).toThrow("nested more than 100 levels deep");
 });
+
+test("an event has a limit on its length, and --initial nil is no string", async () => {
+  expectRefusal(await run(CHECK, `{"value":"${"x".repeat(16 * MIB)}"}`), "line 1: it is longer than 16 MiB");
+  const readOfNil = "0\t:invoke\t:read\n0\t:ok\t:read\tnil";
+  expect(await run([...CHECK, "--initial", "nil"], readOfNil)).toMatchObject({ code: 0 });
+});
+
+test("hex that is not text is refused with the name of its input", async () => {
+  expectRefusal(await run([...PUT, "-", "--hex"], Buffer.of(0xe9)), "standard input: it is not UTF-8 text");
+});
