@@ -11,11 +11,14 @@ async function begin(build: Build) {
   const ports = await freePorts(2);
   for (const id of cluster.ids) cluster.configure(id, { etcdPort: ports[id - 1] });
   await cluster.startWith(build);
-  const idOn = (port: number): Promise<string> =>
-    retry("the node answers a put", async () => {
+  const idOn = async (port: number): Promise<string> => {
+    let id = "";
+    await retry("the node answers a put", async () => {
       const reply = await fetch(`http://127.0.0.1:${port}/v3/kv/put`, { method: "POST", body: '{"key":"aw=="}' });
-      return (await reply.json()).header.cluster_id;
+      id = (await reply.json()).header.cluster_id;
     });
+    return id;
+  };
   return { cluster, ids: async () => [...new Set(await Promise.all(ports.map(idOn)))] };
 }
 
