@@ -163,6 +163,15 @@ describe("the work at an earlier revision", () => {
     store.history.index();
     expect(workOf(store, range("k", "l", { at, limit: PAGE }))).toBeLessThan(5 * PAGE);
   });
+
+  test("of a last page does not grow with the keys that were created behind its range", () => {
+    const store = new Store();
+    store.txn(put("a/1"), put("a/2"));
+    const at = store.revision;
+    putAll(store, 1000, "new");
+    store.history.index();
+    expect(workOf(store, range("a/", "a0", { at, limit: PAGE }))).toBeLessThan(PAGE);
+  });
 });
 
 describe("the history's index", () => {

@@ -66,7 +66,7 @@ export function* keysAt(
     // A range of one key has no next page.
     if (count > 1) knownCounts.add({ revision, from, to, count });
   }
-  return { get: (key) => past.get(key), from: (key) => past.from(key), countIn: () => count };
+  return { get: (key) => past.get(key), from: (key) => past.between(key, to), countIn: () => count };
 }
 
 /** Scans the changes from `firstIndex` on, and indexes those in [from, to). */
@@ -139,11 +139,13 @@ class PastKeys {
    * Merges the present items with the index, both of which are sorted by key. As in `Keys.from`, a null stands for a
    * skipped key, which here includes a key that did not exist yet.
    */
-  *from(start: ByteString): Generator<Item | null> {
+  *between(start: ByteString, to: ByteString): Generator<Item | null> {
     const items = this.#present.from(start)[Symbol.iterator]() as Iterator<Item | null, void>;
     // This is undefined once the items have ended.
     let item = items.next().value;
     for (const entry of this.#index.from(start)) {
+      // The caller stops at the first item from `to` on, but a null does not tell it that the range has ended.
+      if (to !== "" && entry.key >= to) break;
       for (; item === null || (item !== undefined && item.key < entry.key); item = items.next().value) yield item;
 
       const present = item?.key === entry.key ? item : undefined;
