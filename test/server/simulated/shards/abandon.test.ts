@@ -337,6 +337,10 @@ test(
   }),
 );
 
+function* endlessZeros(): Generator<Uint8Array> {
+  for (;;) yield new Uint8Array(1 << 20);
+}
+
 test(
   "nothing changes for an ordinary user, a wrong backup, a full group, a wrong name, or a lost map",
   lossStory(async (nodes, client) => {
@@ -350,6 +354,7 @@ test(
     const refusals: [KvClient, string, object, object][] = [
       [operatorOf(nodes, EPOCH_MS, { secret }), "west", ABANDON, { code: "NOT_PERMITTED" }],
       [client, "west", { ...ABANDON, from: [backup.subarray(0, -1)] }, { code: "BACKUP_TRUNCATED" }],
+      [client, "west", { ...ABANDON, from: endlessZeros() }, { code: "NOT_A_BACKUP" }],
       [client, "west", { ...ABANDON, from: [foreign] }, failure("BACKUP_INCOMPLETE", /no group of this sharded store/)],
       [client, "west", { ...ABANDON, from: [backup] }, failure("MOVE_BLOCKED", /no group has capacity/)],
       [client, "west", { from: [backup] }, failure("INVALID_ARGUMENT", /need abandon/)],
