@@ -99,11 +99,15 @@ export function authService(replica: Replica, host: AuthHost): AuthService & { c
     }
   };
   return {
-    authStatus: async () => ({ header: replica.header(), enabled: authenticator !== null }),
+    authStatus: async () => {
+      await replica.untilClusterIdIsKnown();
+      return { header: replica.header(), enabled: authenticator !== null };
+    },
     authenticate: async (request, call) => {
       checkCertificate(call.credentials, LOG_IN);
       if (authenticator === null) throw etcdError("authNotEnabled");
       const token = await authenticator.logIn(request, call);
+      await replica.untilClusterIdIsKnown();
       return { header: replica.header(), token };
     },
     identify: (credentials) => {

@@ -94,12 +94,8 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     }
   };
 
-  /** Without a leader, the id is not about to come, and an operator wants the response now. */
-  const untilClusterIdIsKnown = (): Promise<unknown> | undefined =>
-    replica.leader === null ? undefined : replica.untilClusterIdIsKnown();
-
   const status = async (): Promise<StatusResponse> => {
-    await untilClusterIdIsKnown();
+    await replica.untilClusterIdIsKnown();
     const errors = await tryCatchUp();
     // This is etcd's text for an alarm, including the space at its end.
     if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
@@ -162,7 +158,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       return checking;
     },
     memberList: async () => {
-      await untilClusterIdIsKnown();
+      await replica.untilClusterIdIsKnown();
       const members = (await host.members()).map(({ id, isVoter, peerUrl, clientUrl }) => ({
         id: memberIdOf(id),
         name: `node-${id}`,
@@ -186,6 +182,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
 
       // DEACTIVATE succeeds but does nothing, and lists no alarm: NOSPACE clears by itself when space is freed.
       const listsNoSpace = action === AlarmAction.get && (alarm === AlarmType.none || alarm === AlarmType.noSpace);
+      await replica.untilClusterIdIsKnown();
       // The alarm follows the store's size, so catch up with the writes that this node has answered. If that fails,
       // the reply uses the state that the replica has.
       await tryCatchUp();

@@ -123,10 +123,15 @@ export class Replica {
     return { clusterId: clusterId(), memberId, revision, raftTerm: this.server.raft.getState().term };
   }
 
+  /** For a call that passes no read barrier. Without a leader, the id is not about to come, so the call goes on. */
+  untilClusterIdIsKnown(): Promise<unknown> | undefined {
+    return this.leader === null ? undefined : this.#waitForClusterId();
+  }
+
   /**
    * Waits, at most once, until a new node knows the cluster's id. Clients take a change of that id for another cluster.
    */
-  untilClusterIdIsKnown(): Promise<unknown> | undefined {
+  #waitForClusterId(): Promise<unknown> | undefined {
     const { isClusterIdPending } = this.#options;
     if (isClusterIdPending?.() !== true) return undefined;
     this.#clusterIdWait ??= poll(this.runtime.clock, CLUSTER_ID_WAIT, () => this.#isClosed || !isClusterIdPending());
@@ -153,7 +158,7 @@ export class Replica {
       const applied = this.#untilRevision(revision, APPLY_WAIT_MS);
       await applied?.catch(() => {});
     }
-    if (!this.#knowsAnsweredRevision) await this.untilClusterIdIsKnown();
+    if (!this.#knowsAnsweredRevision) await this.#waitForClusterId();
     this.#knowsAnsweredRevision = true;
     this.#answeredRevision = Math.max(this.#answeredRevision, revision);
     return result as T;
@@ -246,7 +251,7 @@ export class Replica {
   async #untilReadIndexApplied(): Promise<void> {
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
-    if (!this.#knowsAnsweredRevision) await this.untilClusterIdIsKnown();
+    if (!this.#knowsAnsweredRevision) await this.#waitForClusterId();
     this.#knowsAnsweredRevision = true;
   }
 

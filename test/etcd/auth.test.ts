@@ -73,6 +73,7 @@ const alone =
             {
               runtime,
               header: () => ({}),
+              untilClusterIdIsKnown: () => {},
               store: { revision: 1 },
               server: { versions: { cluster } },
             } as unknown as Replica,

@@ -49,10 +49,11 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   );
 
   /** Begins a cluster whose nodes do not see their identity until `release` is called. */
-  async function beginWithoutIdentity({ net, pool, startAll }: ReturnType<typeof sceneOn>): Promise<() => void> {
+  async function beginWithoutIdentity(scene: ReturnType<typeof sceneOn>, settings = {}): Promise<() => void> {
+    const { net, pool, startAll } = scene;
     const hidden = vi.spyOn(SystemState.prototype, "clusterIdentity", "get").mockReturnValue(null);
     onTestFinished(() => hidden.mockRestore());
-    await startAll([1, 2, 3]);
+    await startAll([1, 2, 3], settings);
     await net.leader("kv", [1, 2, 3]);
     await pool.sleep(300);
     return () => hidden.mockRestore();
@@ -61,13 +62,17 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   test(
     "the first responses wait for the id",
     story(async (scene) => {
-      const release = await beginWithoutIdentity(scene);
+      const secret = "the secret of the nodes";
+      const release = await beginWithoutIdentity(scene, { secret });
       const port = scene.ports.get(1);
       const responses = Promise.all([
         port.put(put("k", "v"), callOf()),
         port.range(range("k"), callOf()),
         port.status({}, callOf()),
         port.memberList({}, callOf()),
+        port.alarm({ action: 0, memberId: 0, alarm: 0 }, callOf()),
+        port.authStatus({}, callOf()),
+        port.authenticate({ name: "root", password: secret }, callOf()),
       ]);
       await scene.pool.sleep(1500);
       release();
