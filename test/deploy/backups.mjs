@@ -1,6 +1,6 @@
 // Runs the command of a scheduled backup, in a directory that already holds as many backups as it keeps.
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 
 import { run } from "./processes.mjs";
@@ -12,7 +12,11 @@ export async function backsUp({ args, env, root, directory }) {
   const old = Array.from({ length: keep }, (_, i) => `kvraft-000${100 + i}-20260101T000000Z.backup`);
   const files = () => readdirSync(root + directory).sort();
   mkdirSync(root + directory, { recursive: true });
-  for (const name of old) writeFileSync(join(root, directory, name), "");
+  // Only backups of the same cluster replace each other.
+  await run(command, env);
+  const first = join(root, directory, files()[0]);
+  for (const name of old) copyFileSync(first, join(root, directory, name));
+  rmSync(first);
 
   await assert.rejects(run(command, { ...env, KVRAFT_CLUSTER_ID: "another" }), /REFUSED/);
   assert.deepEqual(files(), old);
