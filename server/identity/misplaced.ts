@@ -12,13 +12,16 @@ import type { ResolvedNode } from "../config/config.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { FILE, WrongDirectoryError } from "./identity-file.js";
 
-type Place = Pick<ResolvedNode, "dataDir" | "myid"> & { readonly isAlone: boolean };
+interface Place extends Pick<ResolvedNode, "dataDir" | "myid"> {
+  readonly isAlone: boolean;
+  readonly replaceLostData?: boolean;
+}
 
 /**
  * Call it before a node that does not join a cluster creates any file.
  * @throws WrongDirectoryError if the node would begin an empty store, although data lies near its own directory.
  */
-export function refuseOverlookedData({ dataDir, myid, isAlone }: Place): void {
+export function refuseOverlookedData({ dataDir, myid, isAlone, replaceLostData = false }: Place): void {
   const path = resolve(dataDir);
   const ownDirectory = join(path, `node-${myid}`);
   if (holdsNodeLog(ownDirectory)) return;
@@ -30,7 +33,8 @@ export function refuseOverlookedData({ dataDir, myid, isAlone }: Place): void {
 
   const problem = overlookedIn(path, ownDirectory, isAlone);
   if (problem === undefined) return;
-  throw new WrongDirectoryError(`${problem}. For a new, separate store, first create the empty folder ${ownDirectory}`);
+  const otherwise = replaceLostData ? "For a fresh copy from nodes that have their data" : "For a new, separate store";
+  throw new WrongDirectoryError(`${problem}. ${otherwise}, first create the empty folder ${ownDirectory}`);
 }
 
 /** Says which data a store that begins in `ownDirectory` would overlook, and how to use it. */

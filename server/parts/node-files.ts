@@ -125,8 +125,8 @@ export class NodeFiles {
   async openIdentity(): Promise<Identity> {
     const { config, disk, runtime } = this.#options;
     const hasRealFiles = config.enableDataPersistence && isRealDisk(disk);
-    // A node that joins, or replaces its lost data, gets the cluster's data from the others.
-    if (hasRealFiles && !config.join && !config.replaceLostData) {
+    // Only `join` keeps a node from beginning a cluster. With `replaceLostData`, it begins one if all nodes are empty.
+    if (hasRealFiles && !config.join) {
       refuseOverlookedData({ ...config, isAlone: config.nodes.length === 1 });
     }
 

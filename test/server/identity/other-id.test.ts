@@ -71,8 +71,28 @@ describe.each([
   test("a cluster's node refuses too, unless it joins", async () => {
     const options = { dataDir: await misplaced(), myid: 1, nodes: await addresses(3) };
     await expect(startNode(options)).rejects.toMatchObject(refusal(expected));
+    // The files in deploy/ set this on all nodes, which begin a cluster if they are all empty.
+    await expect(startNode({ ...options, replaceLostData: true })).rejects.toMatchObject(refusal(expected));
     await (await startNode({ ...options, join: true })).close();
   });
+});
+
+test("a node whose files were moved aside within its data directory gets a fresh copy as the error says", async () => {
+  const dataDir = scratch();
+  const nodes = await addresses(3);
+  const start = (myid: number) => startNode({ dataDir, myid, nodes, replaceLostData: true });
+  await using _second = await start(2);
+  await using _third = await start(3);
+  const first = await start(1);
+  await first.clerk.put("kept", "yes");
+  await first.close();
+  mkdirSync(join(dataDir, "aside"));
+  renameSync(join(dataDir, "node-1"), join(dataDir, "aside", "node-1"));
+
+  const { message } = await start(1).catch((error) => error);
+  mkdirSync(/fresh copy .* create the empty folder (.*)$/.exec(message)[1]);
+  await using replaced = await start(1);
+  expect(await replaced.clerk.get("kept")).toBe("yes");
 });
 
 test("a command names the folder in which a node's files belong, and sends nobody to a parent without a store", async () => {
