@@ -3,7 +3,8 @@
 //
 // Only a cluster's own backups replace each other. A store that has begun empty is another cluster, with a new
 // identity, so its backups remove none of those that have the data. A file in kvraft's format has that identity in its
-// header. etcd's format has no room for it, so there it is part of the file's name.
+// header. etcd's format has no room for it, so there it is part of the file's name. A cluster without an
+// identity, such as one without persistence, looks the same after it has begun empty, so its backups remove nothing.
 
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -56,11 +57,12 @@ export async function addToSeries(series: Series, write: (file: string) => Promi
   await write(join(directory, added));
 
   const ownHeader = header ?? (await headerOfFile(join(directory, added)));
+  const hasIdentity = ownHeader?.clusterIdentity !== undefined;
   const own: string[] = [];
   const foreign: string[] = [];
   for (const file of newestFirst) {
     const isOwn = header === undefined ? await isOfCluster(join(directory, file.name), ownHeader) : file.tag === tag;
-    (isOwn ? own : foreign).push(file.name);
+    (isOwn && hasIdentity ? own : foreign).push(file.name);
   }
 
   // A backup that was salvaged with losses replaces none that is whole.

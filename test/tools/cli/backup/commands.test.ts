@@ -7,7 +7,14 @@ import { expect, test } from "vitest";
 import { wholeBackupFromDirectory } from "../../../../server/backup/directory.js";
 import { readBackup } from "../../../../server/backup/format.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
-import { backupFromDirectory, connect, inspectBackup, openStore, restore } from "../../../../server/index.js";
+import {
+  backupFromDirectory,
+  connect,
+  inspectBackup,
+  openStore,
+  restore,
+  startNode,
+} from "../../../../server/index.js";
 import { NO_CHANGE, openStorage } from "../../../../storage/index.js";
 import { writeBackupFile } from "../../../../tools/cli/backup/files.js";
 import { partialFileOf } from "../../../../tools/cli/backup/partial-files.js";
@@ -17,7 +24,7 @@ import { processOutside } from "../../../../tools/cli/outside.js";
 import { collect, contentsOf } from "../../../harness/backups.js";
 import { ROOT } from "../../../harness/documents.js";
 import { kvraft } from "../../../harness/process/command-line.js";
-import { scratch, TestNodes } from "../../../harness/process/nodes.js";
+import { addresses, scratch, TestNodes } from "../../../harness/process/nodes.js";
 
 const OLD = `${ROOT}test/fixtures/0.1`;
 const PIPE = { isTerminal: false };
@@ -253,17 +260,19 @@ test("a backup removes the partial files of killed backups, and no other file", 
 
 test("--keep removes the oldest backups by number, only its own, and none after a failure", async () => {
   const dir = scratch();
-  const source = ["--from-dir", `${OLD}/raft/node-3`];
+  const dataDir = scratch();
+  await (await openStore({ dataDir })).close();
+  const source = ["--from-dir", dataDir];
   const backUp = async (...more: string[]) => (await kvraft(["backup", dir, ...source, ...more])).code;
   const fromWrongClock = "kvraft-000008-20990101T000000Z.backup";
   const kept = ["kvraft-000001-20200101T000000Z.backup.gz", "kvraft-000009-19700101T000000Z.backup"];
-  await kvraft(["backup", join(dir, fromWrongClock), ...source, "--custom-groups", "sum"]);
+  await kvraft(["backup", join(dir, fromWrongClock), ...source]);
   for (const name of kept) copyFileSync(join(dir, fromWrongClock), join(dir, name));
 
-  expect(await backUp("--keep", "1")).toBe(2);
-  expect(await backUp("--keep", "0", "--custom-groups", "sum")).toBe(2);
+  expect(await backUp("--keep", "1", "--groups", "other")).toBe(2);
+  expect(await backUp("--keep", "0")).toBe(2);
   expect(readdirSync(dir)).toHaveLength(3);
-  expect(await backUp("--keep", "2", "--custom-groups", "sum")).toBe(0);
+  expect(await backUp("--keep", "2")).toBe(0);
   expect(readdirSync(dir).sort()).toEqual([...kept, expect.stringMatching(/^kvraft-000010-\d{8}T\d{6}Z\.backup$/)]);
 });
 
@@ -285,6 +294,22 @@ test.each(["kvraft", "etcd"])("--keep removes no backup of another cluster, in t
     expect.stringMatching(/^kvraft-000005-/),
     expect.stringMatching(/^kvraft-000006-/),
   ]);
+});
+
+test.each(["kvraft", "etcd"])("--keep removes nothing for a cluster without an identity (%s)", async (format) => {
+  const dir = scratch();
+  const nodes = await addresses(1);
+  const flags = ["--keep", "1", "--format", format, "--nodes", `127.0.0.1:${nodes[0].port}`];
+  const start = () => startNode({ nodes, myid: 1, enableDataPersistence: false });
+  const first = await start();
+  await first.clerk.put("orders/7", "paid");
+  await kvraft(["backup", dir, ...flags]);
+  await first.close();
+  const [good] = readdirSync(dir);
+
+  await using _empty = await start();
+  expect((await kvraft(["backup", dir, ...flags])).err).toContain(`may be of another cluster, such as ${good}`);
+  expect(readdirSync(dir)).toHaveLength(2);
 });
 
 test("inspect and restore do not call a key's TTL a lease", async () => {
