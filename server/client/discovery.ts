@@ -39,7 +39,10 @@ const MAX_RECHECK_MS = 30_000;
  * after this long, it chooses among the others.
  */
 const CHOICE_MS = 500;
-/** The client waits this long for seeds that tell it to try again. That covers an election and a reconnection. */
+/**
+ * The client waits this long for seeds that tell it to try again, or whose list of members is on its way. That covers
+ * an election and a reconnection.
+ */
 const BUSY_CHOICE_MS = 4000;
 
 /** Whether a link's address is a current address of the home, which may be passed on to another client. */
@@ -74,8 +77,8 @@ export class Discovery {
   readonly split: SplitWarning;
   /** Whether `CHOICE_MS` has passed. */
   #isOverdue = false;
-  /** Whether the choice of the home still waits for busy seeds; see `BUSY_CHOICE_MS`. */
-  #waitsForBusy = true;
+  /** Whether the choice of the home still waits for busy seeds and for lists of members; see `BUSY_CHOICE_MS`. */
+  #isPatient = true;
   #cancelChoice: () => void;
   /** The seeds that have been listed as the address of a member. */
   readonly #advertised = new WeakSet<Link>();
@@ -258,10 +261,10 @@ export class Discovery {
   #onOverdue(): void {
     this.#isOverdue = true;
     if (this.home.isKnown) {
-      this.#waitsForBusy = false;
+      this.#isPatient = false;
     } else {
       this.#cancelChoice = pausesOf(this.#clock).afterRunning(BUSY_CHOICE_MS - CHOICE_MS, () => {
-        this.#waitsForBusy = false;
+        this.#isPatient = false;
         this.#update();
       });
     }
@@ -293,7 +296,7 @@ export class Discovery {
    */
   #review(): void {
     const { seeds, links } = this;
-    const busy = this.#waitsForBusy ? seeds.filter(({ end }) => refusalReasonOf(end) === "busy") : [];
+    const busy = this.#isPatient ? seeds.filter(({ end }) => refusalReasonOf(end) === "busy") : [];
     const survey = {
       seeds,
       links,
@@ -301,6 +304,7 @@ export class Discovery {
       fallbacks: this.#fallbacks.links,
       listed: this.#listed,
       isOverdue: this.#isOverdue,
+      isPatient: this.#isPatient,
     };
     const hasMovedToRestore = this.home.review(survey);
     if (hasMovedToRestore) {

@@ -48,6 +48,8 @@ export interface Survey {
   readonly listed: Membership | null;
   /** Whether the client has waited long enough for the seeds that have not answered. */
   readonly isOverdue: boolean;
+  /** Whether the client still waits for a reply that is on its way. That wait is the longer one. */
+  readonly isPatient: boolean;
   /** The seeds whose nodes accept no login yet, for as long as the client waits for them. */
   readonly busy: readonly Link[];
 }
@@ -149,7 +151,8 @@ export class Home {
   }
 
   /** Takes the identity of the home, as soon as the links leave no doubt about it. */
-  #choose(trusted: readonly Link[], { seeds, listed, isOverdue, busy }: Survey): void {
+  #choose(trusted: readonly Link[], survey: Survey): void {
+    const { seeds, listed, isOverdue, busy } = survey;
     const candidates = trusted.filter(({ instanceId }) => {
       return instanceId !== undefined && (this.#instance === undefined || instanceId === this.#instance);
     });
@@ -168,12 +171,8 @@ export class Home {
 
     const isDoneWaiting = isOverdue || seeds.every(({ wasTried }) => wasTried);
     if (upgraded === undefined) {
-      // A seed that has not answered may be the other side of a split, unless a node lists it and knows of no split.
-      const isVouchedFor = (seed: Link): boolean =>
-        first.some((link) => listsAll(link, [seed]) && link.list?.cluster?.split === undefined);
       const sides = sidesOfSplits(camps);
-      const lacksList = sides.flat(2).some((link) => link.list === null && link.canForward);
-      if (!isOverdue && (lacksList || seeds.some((seed) => !seed.wasTried && !isVouchedFor(seed)))) return;
+      if (mayMisjudgeSplit(first, sides.flat(2), survey)) return;
 
       const split = sides.find((pair) => pair.every(hasLeader));
       if (split !== undefined) {
@@ -260,6 +259,26 @@ function sidesOfSplits(camps: readonly Link[][]): [restored: Link[], old: Link[]
     const earlier = camps.filter((old) => isRestoreOf(restored[0] as Link, old[0] as Link));
     return earlier.map((old): [Link[], Link[]] => [restored, old]);
   });
+}
+
+/**
+ * Whether the client should wait before it decides if its seeds lead to both sides of a split. `first` is the largest
+ * camp, and `onSides` has the links to the sides that have answered.
+ */
+function mayMisjudgeSplit(first: readonly Link[], onSides: readonly Link[], survey: Survey): boolean {
+  const { seeds, isOverdue, isPatient } = survey;
+  // Only its list of members says whether a node has a leader. On a slow link, that arrives after the choice is
+  // overdue.
+  const lacksList = ({ list, canForward }: Link): boolean => list === null && canForward;
+  if (isPatient && onSides.some(lacksList)) return true;
+
+  // A seed that has not answered may be the other side, unless a node lists it and knows of no split.
+  const isVouchedFor = (seed: Link): boolean =>
+    first.some((link) => listsAll(link, [seed]) && link.list?.cluster?.split === undefined);
+  if (seeds.every((seed) => seed.wasTried || isVouchedFor(seed))) return false;
+
+  // If all links are slow, the other seeds answer while the first list is on its way.
+  return !isOverdue || (isPatient && first.every(lacksList));
 }
 
 function describeLedSplit(links: readonly Link[]): string {

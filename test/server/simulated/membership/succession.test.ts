@@ -4,6 +4,7 @@
 
 import { describe, expect, test } from "vitest";
 
+import { quietConditions } from "../../../../sim/net/conditions.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
 
@@ -144,6 +145,25 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       expect([await stockAt(pool, 1, 2, 3), failed(pool)]).toEqual(["old", []]);
       // A trial is another cluster, so a client refuses to break a tie with it.
       if (kind !== "a trial") expect(await stockAt(pool, 1, 2)).toBe("old");
+    })(),
+  );
+
+  test.for([
+    ["a copy without a majority stops no new client", [1, 4, 5], "old"],
+    ["a new client refuses a split", [1], "REFUSED"],
+  ] as const)("over slow links too, %s", ([, restored, expected]) =>
+    story(async (pool, backup) => {
+      stop(pool, 1);
+      await pool.restore(backup, [...restored], { engine });
+      stop(pool, ...restored.slice(1));
+      await pool.sleep(5000);
+      // The client stops waiting for silent seeds before, between or after their handshakes and lists of members.
+      for (let delayMs = 60; delayMs <= 160; delayMs += 20) {
+        pool.net.cluster.network.conditions = { ...quietConditions, delayMs: [delayMs, delayMs + 5] };
+        const client = pool.connect(1, 2, 3);
+        expect(await client.clerk.get("stock", LIMIT).catch(({ code }) => code)).toBe(expected);
+        await client.close();
+      }
     })(),
   );
 
