@@ -27,7 +27,7 @@ export const tlsSettings = {
   /**
    * The DNS name or common name that makes a certificate a node's, with `{id}` for the node's id:
    * `kvraft-{id}.example.com`. Without `{id}`, all nodes share the name. Give it to nodes and clients. Default: any
-   * certificate whose name is all digits is a node's.
+   * certificate whose name is a member's id is a node's.
    */
   nodeName: setting(nodeName, undefined, "<name>", "name in the nodes' certificates, such as kvraft-{id}.example.com"),
 };
