@@ -54,7 +54,18 @@ const notices = readdirSync(chunks)
   .flatMap((file) => readFileSync(`${chunks}/${file}`, "utf8").match(/^\/\*!\n[^]*(Copyright|License)/gm) ?? [])
   .join("");
 // The build has inlined these. msgpackr would also bring native code, which must not parse unauthenticated input.
-for (const name of ["commander", "cross-spawn", "jsonc-parser", "msgpackr", "p-retry", "prom-client"]) {
+const inlined = [
+  "@exodus/bytes",
+  "commander",
+  "cross-spawn",
+  "jsonc-parser",
+  "msgpackr",
+  "nanotar",
+  "open",
+  "p-retry",
+  "prom-client",
+];
+for (const name of inlined) {
   if (name in manifest.dependencies) throw new Error(`${name} is inlined, and need not be installed`);
   if (!notices.includes(`\n${name}@`)) throw new Error(`the copy of ${name} lacks its licence`);
 }
