@@ -21,11 +21,13 @@ export function findCallsWithOptions(): Map<string, string[]> {
     types === undefined ? [] : [ROOT + types.default.replace(/^\.\/dist\/(.*)\.d\.ts$/, "$1.ts")],
   );
   // The smallest standard library that has Promise and Pick loads fastest.
-  const program = ts.createProgram(files, {
-    module: ts.ModuleKind.NodeNext,
-    strict: true,
-    types: [],
-    lib: ["lib.es5.d.ts"],
+  const options = { module: ts.ModuleKind.NodeNext, strict: true, types: [], lib: ["lib.es5.d.ts"] };
+  // A library may refer to Node's types, which load a standard library that has symbols. The search would then follow
+  // the internal members, whose keys are symbols.
+  const program = ts.createProgram(files, options, {
+    ...ts.createCompilerHost(options),
+    resolveTypeReferenceDirectiveReferences: (names) =>
+      names.map(() => ({ resolvedTypeReferenceDirective: undefined })),
   });
   const checker = program.getTypeChecker();
   const calls = new Map<string, string[]>();
