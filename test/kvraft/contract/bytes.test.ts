@@ -90,7 +90,8 @@ test(
   async () => {
     const measure = (parts) => parts.map((part) => foreignBytes(takeOver(part).length));
     const machine = { apply: measure, query: measure, snapshot: () => [foreignBytes(1)], restore: () => {} };
-    const nodes = await TestNodes.start(2, { stateMachines: { machine } });
+    const nodes = await TestNodes.prepare(2);
+    await Promise.all([1, 2].map((id) => nodes.start(id, { stateMachines: { machine: { ...machine } } })));
     for (const node of [nodes.node(1), nodes.node(2)]) {
       for (const call of ["submit", "query"]) {
         const results = await node.rsm("machine")[call]([foreignBytes(2), Buffer.from("abc")]);
