@@ -188,7 +188,8 @@ describe("among other calls", () => {
         [remove(), clerk.put("a/1", "new")].map((call, position) => call.then(() => order.push(position))),
       );
       const removed = remove();
-      await clock.sleep(0);
+      // A get waits only for a transaction that is committing.
+      await clock.sleep(0.001);
       const [found] = await Promise.all([clerk.get("a/1"), clerk.put("a/1", "last"), removed]);
       expect([order, found]).toEqual([[0, 1], ""]);
     }));

@@ -172,11 +172,12 @@ describe("the default limits", () => {
     expect(stateBytes).toBeGreaterThanOrEqual(heapBytes);
   });
 
-  test("leave room for the log and the snapshots of a node without a disk, but not less than the heap holds", () => {
+  test("leave room for the log and the snapshots of a node without a disk, even if the heap holds more", () => {
     const diskless = (runtime) => limitsOf({ enableDataPersistence: false }, runtime);
     expect(diskless(machine).stateBytes).toBeLessThan(machine.memoryBytes / 7);
     const { stateBytes, heapBytes } = diskless({ memoryBytes: 4 * GB, heapBytes: 2 * GB });
-    expect(stateBytes).toBe(heapBytes);
+    expect(stateBytes).toBeLessThan(heapBytes);
+    expect(stateBytes).toBeLessThan((4 * GB) / 8);
   });
 
   test("give way to a maxStateBytes that is set", () => {
