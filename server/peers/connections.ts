@@ -62,9 +62,9 @@ export class PeerConnections {
     return connectTo({ ...this.#options, ...HIDDEN, host, port, expectNodeId: String(id) });
   }
 
-  /** Like `probe`, but it accepts a node with any id. */
-  probeAddress({ host, port }: NodeAddress): NodeEnd {
-    return connectTo({ ...this.#options, ...HIDDEN, host, port, expectNodeId: "" });
+  /** Like `probe`, but it accepts a node with any id, which must run `engine`. */
+  probeAddress({ host, port }: NodeAddress, engine: string): NodeEnd {
+    return connectTo({ ...this.#options, ...HIDDEN, host, port, engine, expectNodeId: "" });
   }
 
   /**

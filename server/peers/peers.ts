@@ -12,11 +12,11 @@ import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { Internal, isIP, withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import { isIdentityRefusal, isWrongServer, silentLogger } from "../../transport/index.js";
-import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";
+import { isIdentityRefusal, isWrongServer, RefusedError, silentLogger } from "../../transport/index.js";
+import type { ConnectOptions, ListenOptions, NodeEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { ResolvedNode } from "../config/config.js";
-import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
+import { ENGINE_NAMES, NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import type { Identity } from "../identity/identity.js";
 import { isSlowAdminCall, NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { groupEnd } from "../protocol/group-routes.js";
@@ -103,7 +103,7 @@ export class Peers {
       logger: options.logger ?? silentLogger,
       lineage: () => ({ identity: clusterIdentity(), instanceId: instanceId() }),
       ownSide: () => this.nodes.filter(({ id }) => id === myid || this.isConnected(id)),
-      ask: (node, signal) => this.#askOnce(this.#connections.probeAddress(node), signal),
+      ask: (node, signal) => this.#askAddress(node, signal),
     });
 
     // Incoming connections. If a peer's connections show that it has crashed, each group is told to suspect that peer,
@@ -396,6 +396,16 @@ export class Peers {
     return await this.#askOnce(end, signal);
   }
 
+  /** Asks for the standing of whatever node runs at an address. A restore may have given it any id and engine. */
+  async #askAddress(node: NodeAddress, signal: AbortSignal, timeoutMs?: number): Promise<Standing | null> {
+    const own = this.#config.engine;
+    for (const engine of new Set([own, ...ENGINE_NAMES])) {
+      const standing = await this.#askOnce(this.#connections.probeAddress(node, engine), signal, timeoutMs);
+      if (standing !== null) return standing;
+    }
+    return null;
+  }
+
   /** Asks for the standing of the node behind a new connection, and closes that connection. */
   async #askOnce(end: NodeEnd, signal?: AbortSignal, timeoutMs = ADMIN_TIMEOUT_MS): Promise<Standing | null> {
     const deadline = { timeoutMs, ...(signal && { signal }) };
@@ -462,19 +472,20 @@ export class Peers {
 
   /**
    * @internal The members at whose address the other side of a split may run. That side refuses this node because of
-   * the instance, or earlier if the restore has given the address another node id.
+   * the instance, or earlier if the restore has given the address another node id or engine.
    */
   get refusing(): NodeAddress[] {
     return this.#peers.flatMap(({ end, ...node }) => {
       const { error } = end.state();
-      return error !== null && isWrongServer(error) && !isIdentityRefusal(error) ? node : [];
+      if (error === null || isIdentityRefusal(error)) return [];
+      return isWrongServer(error) || (error instanceof RefusedError && error.reason === "engine") ? node : [];
     });
   }
 
   /** @internal Asks what runs at the addresses of `refusing`. Resolves to the answers of the admitted nodes. */
   async probeRefusing(signal: AbortSignal): Promise<(Standing & { readonly node: NodeAddress })[]> {
     const probes = this.refusing.map(async (node) => {
-      const standing = await this.#askOnce(this.#connections.probeAddress(node), signal, PROBE_TIMEOUT_MS);
+      const standing = await this.#askAddress(node, signal, PROBE_TIMEOUT_MS);
       return standing?.isAdmitted === true ? [{ ...standing, node }] : [];
     });
     return (await Promise.all(probes)).flat();

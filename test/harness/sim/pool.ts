@@ -132,10 +132,10 @@ export class Pool {
   ): Promise<RestoreReport> {
     const runtime = restoreRuntime(this.net.runtime);
     const disk = new SimDisk(runtime).mount();
-    const { dataDir = "/restored" } = options;
+    const { dataDir = "/restored", engine } = options;
     const report = await restore(backup, { dataDir, nodes: this.nodes(...ids), runtime, disk, ...options });
     await copyToMachines(this.net, disk, report.nodes);
-    await Promise.all(ids.map((id) => this.net.start(id, { dataDir, nodes: nodesOf(id) })));
+    await Promise.all(ids.map((id) => this.net.start(id, { dataDir, nodes: nodesOf(id), ...(engine && { engine }) })));
     return report;
   }
 }

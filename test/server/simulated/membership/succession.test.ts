@@ -52,6 +52,18 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   );
 
   test(
+    "the lost majority also gives way to a restore with the other engine",
+    story(async (pool, backup) => {
+      stop(pool, 1, 2, 3);
+      await restoreFirst(pool, backup, { engine: engine === "raft" ? "paxos" : "raft" });
+      await boot(pool, 2, 3);
+      await pool.sleep(10_000);
+      expect(failed(pool)).toEqual([2, 3]);
+      for (const { error } of pool.net.failures) expect(error).toMatchObject(REFUSAL);
+    }),
+  );
+
+  test(
     "a slow link to the restored node gives the old nodes no time to elect a leader",
     story(async (pool, backup) => {
       stop(pool, 1, 2, 3);
