@@ -103,9 +103,20 @@ describe("spelling", () => {
 
   test("a misspelt variable gets the right name", async () => {
     const meant = (name: string): unknown => unknownVariables({ [name]: "x" }).map((each) => each.meant);
-    for (const name of ["KVRAFT_DATADIR", "kvraft_data_dir", "KV_RAFT_DATA_DIR", "KVRAFT_DATA"]) {
+    for (const name of [
+      "KVRAFT_DATADIR",
+      "kvraft_data_dir",
+      "KV_RAFT_DATA_DIR",
+      "KVRAFT_DATA",
+      "KVRAFT_DATA_DIRECTORY",
+    ]) {
       expect(meant(name), name).toEqual(["KVRAFT_DATA_DIR"]);
     }
+    expect(["KVRAFT_CONFIG_FILE", "KVRAFT_SECRET_PATH", "KVRAFT_CONFIG_HASH"].flatMap(meant)).toEqual([
+      "KVRAFT_CONFIG",
+      "KVRAFT_SECRET_FILE",
+      undefined,
+    ]);
     for (const name of ["KVRAFT_TOKEN", "KVRAFT_CONFIG", "KVRAFT_TIMEOUT", "PATH"]) expect(meant(name)).toEqual([]);
   });
 
