@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 
 import {
   checkLinearizable,
@@ -170,9 +170,16 @@ describe("checker: command line", () => {
   });
 
   test("2: undecided in time", async () => {
-    const { code, out } = await kvraft(["check", "--timeout-ms", "1e-300", file(good)]);
-    expect(code).toBe(2);
-    expect(out).toContain("unknown");
+    // Each reading of the clock takes a minute, so the shortest timeout that covers the parsing leaves no time to
+    // check.
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, "now").mockImplementation(() => (nowMs += 60_000));
+    onTestFinished(() => clock.mockRestore());
+    let result = { code: 2, out: "" };
+    for (let minutes = 1; result.code === 2 && result.out === ""; minutes++) {
+      result = await kvraft(["check", "--timeout", `${minutes}m`, file(good)]);
+    }
+    expect(result).toMatchObject({ code: 2, out: expect.stringMatching(/^unknown.*--timeout/s) });
   });
 
   test("2: unreadable input, with the line number", async () => {
