@@ -26,6 +26,9 @@ describe("a node's port for etcd's API", () => {
     expect(await read()).toMatchObject({ count: "1" });
     // A snapshot lets the node read the key after a restart, without a leader.
     await cluster.node(2).snapshot("kv");
+    // A backup from the cluster's first moments has no identity, and its restore counts as another cluster.
+    const hasIdentity = (id: number): boolean => cluster.node(id).status().clusterIdentity !== null;
+    await until(WAIT_MS, "the cluster has its identity", () => [1, 2].every(hasIdentity));
     const backup = await collect(cluster.node(1).backup());
     for (const id of [1, 2]) await cluster.stop(id);
     const survivor = { dataDir: scratch(), nodes: cluster.nodes.addresses.slice(0, 1) };
