@@ -96,6 +96,13 @@ describe("two engines", () => {
       await until(WAIT_MS, "the cluster's identity", () =>
         [2, 3].every((id) => nodes.node(id).status().clusterIdentity),
       );
+      // Until its next attempt to connect, a peer reports that node 1 is down.
+      const isRefused = (id: number): boolean =>
+        nodes
+          .node(id)
+          .status()
+          .peers.some(({ error }) => error?.includes('runs the engine "raft"'));
+      await until(WAIT_MS, "the peers' refusals", () => [2, 3].every(isRefused));
       const { out, code } = await kvraft(["status"], {
         KVRAFT_NODES: nodes.addresses.map(({ id, host: name, port: at }) => `${id}=${name}:${at}`).join(),
       });

@@ -154,6 +154,6 @@ test("the workflow of a new project prints the table and the hints, and fails", 
 test("a points file that is not JSON gets advice about points", () => {
   writeFileSync(join(folder, "points.json"), "{ total: 10 }");
   const { status, output } = lab("grade", ".", "--points", "points.json");
-  expect(output).toContain('in double quotes, as in "2A": 10');
+  expect(output).toContain('in double quotes, as in { "2A": 10 }');
   expect(status).toBe(2);
 });
