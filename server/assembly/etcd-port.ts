@@ -142,6 +142,8 @@ export async function loadEtcdPort(
 
     // 5. Return the port.
     const url = urlOf(front);
+    // A port with TLS and no authority takes only passwords, because it can verify no certificate.
+    const isCertificateEnough = auth.isCertificateEnough && config.etcdTls?.ca !== "";
     return {
       address: front.address,
       url,
@@ -149,7 +151,7 @@ export async function loadEtcdPort(
         address: addressText(front.address),
         url,
         group: group.name,
-        ...(auth.isCertificateEnough && { isCertificateEnough: true }),
+        ...(isCertificateEnough && { isCertificateEnough }),
         connections: front.connections,
         watches: front.watches,
         compactRevision: Math.max(0, server.store.view.compacted),

@@ -87,6 +87,12 @@ describe(
       expect(await users.list()).toMatchObject([{ name: "default", read: [""], write: [""] }, { name: "web" }]);
     });
 
+    test("but not if the etcd port has no authority, and so takes only passwords", async () => {
+      const { cert, key } = authority.issue("kv1");
+      const cluster = await EtcdNodes.start(1, { secret: SECRET, etcdTls: { cert, key }, etcdAllowPassword: true });
+      expect(await clientOf(cluster.nodes, { secret: SECRET.peer }).users.set("web")).toMatch(/^web:/);
+    });
+
     test("but not if the caller needs a secret too", async () => {
       const nodes = await TestNodes.start(1, { tls, secret: SECRET });
       expect(await clientOf(nodes, { tls, secret: SECRET.peer }).users.set("web")).toMatch(/^web:/);
