@@ -41,8 +41,7 @@ export class KeyvKvraft extends EventEmitter {
   }
 
   /**
-   * Replaces the field `namespace` with an accessor that refuses a second Keyv, whose constructor then throws. The
-   * class declares a field and no accessor, so that a subclass may declare it again.
+   * Replaces the field `namespace` with an accessor that refuses a second Keyv, whose constructor then throws.
    */
   #guardNamespace(): void {
     let namespace: string | undefined;

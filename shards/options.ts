@@ -5,7 +5,7 @@ import type { ClientEnd } from "../labrpc/internal.js";
 import type { ClerkOptions } from "../kvraft/internal.js";
 import type { ShardGroup } from "./config.js";
 import type { ShardOf } from "./folders.js";
-import type { MapClerk } from "./map.js";
+import type { Clerk } from "../kvraft/internal.js";
 
 /**
  * The RPC endpoints of a group's servers. If the list has a `close` method, it is called when they are no longer
@@ -24,7 +24,7 @@ export type GroupEnds = readonly ClientEnd[] & {
 /** The options of `makeShardClerk` and `ShardController`. */
 export interface ShardOptions extends Pick<ClerkOptions, "maxBytes" | "onWaiting"> {
   /** A client of the store that holds the shard map. Its creator must close it. */
-  readonly map: MapClerk;
+  readonly map: Clerk;
   /**
    * Returns the endpoints of a group. It is called when the group is first needed, and again if its addresses change.
    */

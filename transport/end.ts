@@ -3,6 +3,8 @@
 // four connections (connection.ts), so that heartbeats never wait behind large requests.
 
 import {
+  CALL_OPTIONS,
+  checkOptions,
   encode,
   InvalidArgumentError,
   pausesOf,
@@ -352,6 +354,7 @@ class MultiConnectionEnd implements NodeEnd {
   }
 
   async ready(options: CallOptions = {}): Promise<void> {
+    checkOptions("ready", options, CALL_OPTIONS);
     if (this.#main.status === "closed") throw closed();
     // Fail at once if the options are invalid, the timeout is 0 or the signal is already aborted.
     const optionsError = errorBeforeStart("ready", options);

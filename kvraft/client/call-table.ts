@@ -79,7 +79,7 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   [Symbol.asyncDispose]: { optionsAt: null, known: [], closes: true },
 };
 
-export const METHOD_NAMES = Reflect.ownKeys(CALLS) as readonly (keyof Clerk)[];
+const METHOD_NAMES = Reflect.ownKeys(CALLS) as readonly (keyof Clerk)[];
 
 export function returnsPromise(facts: CallFacts): boolean {
   return facts.returns === undefined;

@@ -185,8 +185,32 @@ export function unknownField(field: string, name: string, known: readonly string
 /** A shorter prefix is too ambiguous for a suggestion. */
 const MIN_PREFIX_LENGTH = 3;
 
+/** The names that settings and options no longer have, each with its replacement. */
+const REPLACEMENTS: Readonly<Record<string, string>> = {
+  timeout: "electionTimeout",
+  learningInterval: "heartbeatInterval",
+  followerRest: "followerBatchMs",
+  restMs: "followerBatchMs",
+  patienceMs: "rpcTimeoutMs",
+  maxRaftStates: "groupSettings",
+  services: "groupSettings",
+  isQuestion: "isQuery",
+  onAmnesia: "onFollowerDataLoss",
+  waits: "longPoll",
+  isPart: "isTracked",
+};
+
+/** Returns the one of `known` that has replaced `typed`. Both may be spelt as a setting, a flag or a variable. */
+export function replacementOf(typed: string, known: readonly string[]): string | undefined {
+  const [, replacement] = Object.entries(REPLACEMENTS).find(([old]) => isSameName(old, typed)) ?? [];
+  return replacement && known.find((candidate) => isSameName(candidate, replacement));
+}
+
+export const isSameName = (one: string, other: string): boolean => normalizeName(one) === normalizeName(other);
+
 /**
- * Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix or a typo, or else undefined.
+ * Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix, a former name or a typo, or
+ * else undefined.
  */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const wanted = normalizeName(typed);
@@ -194,6 +218,8 @@ export function nearest(typed: string, known: readonly string[]): string | undef
     (candidate) => wanted.length >= MIN_PREFIX_LENGTH && normalizeName(candidate).startsWith(wanted),
   );
   if (completions.length === 1) return completions[0];
+  const replacement = replacementOf(typed, known);
+  if (replacement !== undefined) return replacement;
 
   // A typo may have one edit for every three letters, and at least one. A candidate must be closer than `bestDistance`,
   // so that starts at one more.

@@ -1,7 +1,7 @@
 // Works out what a caller has meant by an unknown name in an object of options, and words the hint. `call` is the name
 // of the call, `known` lists its options, and `name` is what the user wrote.
 
-import { nearest, normalizeName } from "./checks.js";
+import { isSameName, nearest, normalizeName } from "./checks.js";
 import { ADVICE, CONDITIONS, EXPLANATIONS, FOREIGN_OPTIONS, KVRAFT_OPTIONS } from "./option-names.js";
 
 /** Maps each name that kvraft or another library uses, in normalized form, to the options that it may stand for. */
@@ -11,8 +11,6 @@ for (const name of KVRAFT_OPTIONS) MEANINGS.set(normalizeName(name), []);
 for (const { names, meant } of FOREIGN_OPTIONS) {
   for (const name of names) MEANINGS.set(normalizeName(name), meant);
 }
-
-const isSameName = (one: string, other: string): boolean => normalizeName(one) === normalizeName(other);
 
 export function listOptions(known: readonly string[]): string {
   return known.length === 0 ? "it takes no options" : `valid options: ${known.join(", ")}`;

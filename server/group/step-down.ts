@@ -104,11 +104,11 @@ export class Resignation {
       const isOnlyVoter = this.#isMajority([myid]);
       return !isOnlyVoter && this.#isMajority([myid, ...connected()]);
     };
-    return this.transferWhile(timeoutMs, canElectSuccessor);
+    return this.#transferWhile(timeoutMs, canElectSuccessor);
   }
 
   /** Transfers leadership, and gives up after `timeoutMs` or as soon as `hasTransferTarget` returns false. */
-  async transferWhile(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+  async #transferWhile(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
     if (!this.#isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
 
     const { clock } = this.#options;

@@ -3,8 +3,9 @@
 // before any other change, so that a repetition of an interrupted command cannot omit `--from` by mistake. It outlives
 // the command, so that a later one can report a flag that comes after the shards have been given away.
 
+import type { Clerk } from "../../kvraft/internal.js";
 import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
-import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type MapClerk, type ShardMapState } from "../map.js";
+import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type ShardMapState } from "../map.js";
 import type { Fate } from "./plan.js";
 
 /** The flags that decide what a lost shard begins with. */
@@ -31,9 +32,9 @@ export interface Intent extends RefillFlags {
 const keyOf = (name: string): string => `${MAP_FOLDER}/abandons/${name}/intent`;
 
 export class Intents {
-  readonly #map: MapClerk;
+  readonly #map: Clerk;
 
-  constructor(map: MapClerk) {
+  constructor(map: Clerk) {
     this.#map = map;
   }
 

@@ -1,11 +1,12 @@
 // The writes to the shard map during an abandon, which gives a permanently lost group's shards to other groups. Each
 // write is a compare-and-swap on the keys that it was based on.
 
+import type { Clerk } from "../../kvraft/internal.js";
 import type { CallOptions } from "../../runtime/index.js";
 import type { Comparison, TxnOp } from "../../kvraft/internal.js";
 import { withoutIdentity, type ShardGroup } from "../config.js";
 import { ABANDONED, CONFIG_KEY, groupsOf, LEFTOVERS, PLACEMENTS, PROBLEMS, put, unchanged } from "../map.js";
-import type { Abandonment, MapClerk, Placement, ShardMapState } from "../map.js";
+import type { Abandonment, Placement, ShardMapState } from "../map.js";
 import type { Fate } from "./plan.js";
 
 /**
@@ -15,9 +16,9 @@ import type { Fate } from "./plan.js";
 export const keyOf = ({ name, clusterIdentity = "" }: ShardGroup): string => `${ABANDONED}${name}/${clusterIdentity}`;
 
 export class Records {
-  readonly #map: MapClerk;
+  readonly #map: Clerk;
 
-  constructor(map: MapClerk) {
+  constructor(map: Clerk) {
     this.#map = map;
   }
 

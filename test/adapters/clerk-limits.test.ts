@@ -11,7 +11,6 @@ import { KeyvKvraft } from "../../adapters/keyv.js";
 import { wallClock } from "../../adapters/prefixed-keys.js";
 import { kvraftDriver } from "../../adapters/unstorage.js";
 import { makeClerk } from "../../kvraft/index.js";
-import { KVClerk } from "../../kvraft/client/facade.js";
 import { withDefaultTimeout } from "../../kvraft/internal.js";
 import { countKeys, openStore } from "../../server/index.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
@@ -118,23 +117,21 @@ const WRAPPERS = {
   "an heir": (kv, methods) => Object.assign(Object.create(kv), methods),
   "a copy": (kv, methods) => ({ ...kv, ...methods }),
   "replaced methods": (kv, methods) => Object.assign(kv, methods),
-  "a replaced prototype": (kv, methods) =>
-    Object.setPrototypeOf(kv, Object.assign(Object.create(KVClerk.prototype), methods)),
 };
 
 test.each(Object.entries(WRAPPERS))("%s may change keys and values, and gets whole entries", async (_, wrap) => {
   await using kv = await openStore();
-  const { put, entry, scan } = KVClerk.prototype;
+  const { put, entry, scan } = kv;
   const seen = [];
   const wrapper = wrap(kv, {
-    put: (key, value, options) => put.call(kv, `tenant/${key}`, btoa(value), options),
+    put: (key, value, options) => put(`tenant/${key}`, btoa(value), options),
     entry: async (key, options) => {
-      const found = await entry.call(kv, `tenant/${key}`, options);
+      const found = await entry(`tenant/${key}`, options);
       seen.push(found);
       return found && { ...found, key, value: atob(found.value) };
     },
     async *scan(prefix, options) {
-      for await (const found of scan.call(kv, `tenant/${prefix}`, options)) {
+      for await (const found of scan(`tenant/${prefix}`, options)) {
         yield { ...found, key: found.key.slice("tenant/".length) };
       }
     },

@@ -219,19 +219,4 @@ describe("a subclass of a memory store", () => {
       await compareAndSet("id", "id", session("id", { user: "ada" }));
       expect(await sessionStore({ Store }, clerk, { prefix: "s/" }).userOf("id")).toBe("ada");
     }));
-
-  test("keeps its own compareAndSet, even beside its own get", () =>
-    withSlowSyncs(async ({ clerk }) => {
-      class Store extends MemoryStore {
-        get(_id, done) {
-          done(new Error("read by the subclass"));
-        }
-        compareAndSet(id, _generation, saved, done) {
-          this.set(id, { ...saved, by: "the subclass" }, done);
-        }
-      }
-      const { get, compareAndSet } = sessionsOf(clerk, {}, Store);
-      await compareAndSet("id", "id", session("id"));
-      expect((await get("id")).by).toBe("the subclass");
-    }));
 });

@@ -8,7 +8,7 @@ import { leaseService, MAX_KEEP_ALIVES_IN_FLIGHT } from "../../etcd/leases.js";
 import type { LeaseResponse } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
 import { KvStore, MAX_TTL_MS, OpKind, StepKind } from "../../kvraft/internal.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { put, range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 

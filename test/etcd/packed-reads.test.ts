@@ -12,7 +12,7 @@ import { TYPES } from "../../etcd/wire/schema.js";
 import { KvStore, OpKind, readTxn, SortOrder, SortTarget } from "../../kvraft/internal.js";
 import type { RangeStep, Value, WriteOp } from "../../kvraft/internal.js";
 import { Internal, runToEnd } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { range } from "../kvraft/etcd-store.js";
 import { ALL, deleteStep, nodeStory, put, txn } from "./watch/harness.js";
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { SlicedReads } from "../../etcd/sliced-reads.js";
 import { KvStore, OpKind, StepKind, type KVServer, type RangeStep } from "../../kvraft/internal.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 
 const all: RangeStep = [StepKind.range, "\0", "\0", 0, 0, 0, 0, 0, 0, 0, 0, 0];

@@ -85,11 +85,7 @@ export function documented(settings: Settings, file: string, nested: Record<stri
     comment.lastIndex = positions.get(path) ?? 0;
     const [all, text = ""] = comment.exec(source) ?? expect.fail(`no comment on ${place.path} in ${path}`);
     positions.set(path, comment.lastIndex - all.length + 1);
-    // Deprecated names are listed in docs/reference/deprecated.md only.
-    const sentences = text
-      .replace(/\s+(\* )?/g, " ")
-      .replace(/ Deprecated name: .*?\.(?= |$)/, "")
-      .trim();
+    const sentences = text.replace(/\s+(\* )?/g, " ").trim();
     // A default that depends on other settings stands in the comment.
     const [byDefault, standard = shown(place)] = / Default: (.*?)\.(?= |$)/.exec(sentences) ?? [""];
     return { ...place, standard, meaning: sentences.replace(byDefault, "").replace(/\.$/, "") };

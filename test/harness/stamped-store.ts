@@ -1,7 +1,7 @@
 import { setsTtl } from "../../kvraft/command-table.js";
 import { KvStore, type WriteOp } from "../../kvraft/index.js";
 import { withStamp } from "../../kvraft/stamps.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 
 /** Stamps a write as a leader does, so that its TTL counts by the TTL clock. */
 export function stamped(op: WriteOp, clockMs: number, term = 0): WriteOp {

@@ -2,7 +2,7 @@ import { isWriteOp } from "../../kvraft/command-checks.js";
 import { isFailed, KvStore, OpKind } from "../../kvraft/internal.js";
 import { etcdRowOf, readTxn, type LocalRangeResult, type RangeResult } from "../../kvraft/internal.js";
 import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 
 export const put = (key: string, value = "v", lease: number | bigint = 0, flags = 0): EtcdStep => [
   StepKind.put,

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { type Clerk, type KVServer, makeClerk, startKVServer } from "../../kvraft/index.js";
 import { type Random, type Runtime, TimeoutError } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { cases, seedsOf } from "../harness/runner/depth.js";
 import { forSeeds } from "../harness/sim/seeds.js";

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 
 import { KvStore, OpKind, type Query, QueryKind, type WriteOp } from "../../kvraft/index.js";
 import { encode, Internal, SeededRandom } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { byDepth, seedsOf } from "../harness/runner/depth.js";

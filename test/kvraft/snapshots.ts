@@ -1,6 +1,6 @@
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { StepKind } from "../../kvraft/internal.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 
 export const contextOf = (rules: number) => ({ rules, limits: { ...NO_LIMITS, historyBytes: 1e9 } });
 export const chunksOf = (chunks: Iterable<Uint8Array>): Uint8Array[] =>

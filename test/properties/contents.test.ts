@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { decode, encode, SeededRandom } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomKey, randomText, randomValue } from "../harness/contents.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";

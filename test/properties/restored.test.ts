@@ -14,7 +14,7 @@ import { TYPES } from "../../etcd/wire/schema.js";
 import { KvStore, ListFlag, OpKind, QueryKind, readTxn, rebasedSnapshot } from "../../kvraft/internal.js";
 import { fromStored, SortTarget, UNBOUNDED, type WriteOp } from "../../kvraft/internal.js";
 import { Internal, runToEnd, SeededRandom, WorkBudget, type Random } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { Arrival, Export } from "../../shards/server/transfer.js";
 import { randomText } from "../harness/contents.js";
 import { randomWrites } from "../harness/random-writes.js";

@@ -3,9 +3,9 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { isWriteOp, ITEM_BYTES, KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
+import { isWriteOp, ITEM_BYTES, KvStore, OpKind, type WriteOp } from "../../kvraft/internal.js";
 import { decode, encode, EncodeError, SeededRandom, type Random } from "../../runtime/index.js";
-import { NO_LIMITS, type StateLimits } from "../../service/index.js";
+import { NO_LIMITS, type StateLimits } from "../../service/internal.js";
 import { randomBytes, randomKey, randomText, textOfSize } from "../harness/contents.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { holds } from "./property.js";

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 
-import { resolveReplicaConfig } from "../../consensus/core/index.js";
 import { CoreCluster, serving } from "../harness/core/core-cluster.js";
 import { PaxosCluster } from "../harness/core/paxos-cluster.js";
 
@@ -60,11 +59,6 @@ describe("deferred replication", () => {
     read();
     cluster.crash(1);
     expect([read(followerBatchMs), read(), read()]).toEqual([index, index, index]);
-  });
-
-  test("the deprecated restMs sets followerBatchMs", () => {
-    expect(resolveReplicaConfig({ restMs: 7 }).followerBatchMs).toBe(7);
-    expect(resolveReplicaConfig({ restMs: 7, followerBatchMs: 9 }).followerBatchMs).toBe(9);
   });
 
   test("after a quiet moment all followers get the next entry at once", () => {

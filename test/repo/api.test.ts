@@ -8,22 +8,13 @@ import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 
 import { ROOT } from "../harness/documents.js";
-import {
-  aliasChainOf,
-  checker,
-  ENTRY_POINTS,
-  examplesOf,
-  exportsOf,
-  isDeprecated,
-  isValue,
-  options,
-} from "./entry-points.js";
+import { aliasChainOf, checker, ENTRY_POINTS, examplesOf, exportsOf, isValue, options } from "./entry-points.js";
 
 describe("exports", () => {
   test("each import path exports exactly the names in exports.txt", async () => {
     const lines = ENTRY_POINTS.flatMap(({ name, file }) =>
       exportsOf(file)
-        .map((it) => `${name} ${it.name} ${isValue(it) ? "value" : "type"}${isDeprecated(it) ? " deprecated" : ""}\n`)
+        .map((it) => `${name} ${it.name} ${isValue(it) ? "value" : "type"}\n`)
         .sort(),
     );
     await expect(lines.join("")).toMatchFileSnapshot("exports.txt");
@@ -42,8 +33,6 @@ describe("exports", () => {
     );
     expect(clashes.sort()).toMatchInlineSnapshot(`
       [
-        "Answer: kvraft/service and kvraft/kvraft",
-        "ApplyContext: kvraft/service and kvraft/kvraft",
         "Clerk: kvraft and kvraft/labs",
         "Clerk: kvraft/kvraft and kvraft/labs",
         "Clerk: kvraft/labs and kvraft/server",
@@ -59,45 +48,23 @@ describe("exports", () => {
         "KVServer: kvraft and kvraft/labs",
         "KVServer: kvraft/kvraft and kvraft/labs",
         "KVServerOptions: kvraft/kvraft and kvraft/labs",
-        "LeadershipLostError: kvraft/service and kvraft/kvraft",
         "Lock: kvraft and kvraft/labs",
         "Lock: kvraft/kvraft and kvraft/labs",
         "Lock: kvraft/labs and kvraft/server",
         "Member: kvraft/raft and kvraft/shards",
-        "Outcome: kvraft/paxos and kvraft/kvraft",
         "Persister: kvraft and kvraft/labs",
         "Persister: kvraft/raft and kvraft/labs",
         "Raft: kvraft and kvraft/labs",
         "Raft: kvraft/raft and kvraft/labs",
         "RaftOptions: kvraft/raft and kvraft/labs",
-        "ReplicatedLog: kvraft/raft and kvraft/kvraft",
-        "RequestArgs: kvraft/service and kvraft/kvraft",
-        "Results: kvraft/service and kvraft/kvraft",
-        "Rsm: kvraft and kvraft/labs",
-        "Rsm: kvraft and kvraft/service",
-        "Rsm: kvraft/kvraft and kvraft/labs",
-        "Rsm: kvraft/service and kvraft/kvraft",
-        "Rsm: kvraft/service and kvraft/labs",
         "ShardServerOptions: kvraft/shards and kvraft/labs",
-        "Slot: kvraft/service and kvraft/kvraft",
-        "StateMachine: kvraft and kvraft/kvraft",
         "StateMachine: kvraft and kvraft/labs",
-        "StateMachine: kvraft/kvraft and kvraft/labs",
-        "StateMachine: kvraft/service and kvraft/kvraft",
         "StateMachine: kvraft/service and kvraft/labs",
-        "Status: kvraft/service and kvraft/kvraft",
         "Verdict: kvraft/sim and kvraft/server",
         "makeRaft: kvraft and kvraft/labs",
         "makeRaft: kvraft/raft and kvraft/labs",
-        "makeRsm: kvraft/kvraft and kvraft/labs",
       ]
     `);
-  });
-
-  test("every name in a deprecated.ts is marked @deprecated", () => {
-    const symbols = ENTRY_POINTS.flatMap(({ file }) => exportsOf(file.replace(/[^/]+$/, "deprecated.ts")));
-    expect(symbols).not.toEqual([]);
-    expect(symbols.filter((symbol) => !isDeprecated(symbol)).map(({ name }) => name)).toEqual([]);
   });
 });
 
@@ -106,7 +73,7 @@ describe("the examples of Clerk", () => {
   const methods = checker
     .getDeclaredTypeOfSymbol(checker.getAliasedSymbol(clerk))
     .getProperties()
-    .filter((member) => member.flags & ts.SymbolFlags.Method && !isDeprecated(member));
+    .filter((member) => member.flags & ts.SymbolFlags.Method);
 
   test("every method has one", () => {
     expect(methods.length).toBeGreaterThan(10);

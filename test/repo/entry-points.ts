@@ -44,11 +44,6 @@ export function isValue(symbol: ts.Symbol): boolean {
   return !isTypeOnly && chain.some(({ flags }) => flags & ts.SymbolFlags.Value);
 }
 
-/** A function with overloads counts as deprecated only if all of them are. */
-export function isDeprecated(symbol: ts.Symbol): boolean {
-  return aliasChainOf(symbol).some(({ declarations }) => declarations?.every(ts.getJSDocDeprecatedTag));
-}
-
 /** Returns the fenced `ts` blocks in the `@example` tags of a member. */
 export function examplesOf(member: ts.Symbol): string[] {
   return (member.declarations ?? [])

@@ -16,6 +16,7 @@ import * as server from "../../server/index.js";
 import * as service from "../../service/index.js";
 import * as shards from "../../shards/index.js";
 import * as sim from "../../sim/index.js";
+import { socketsOf } from "../../sim/internal.js";
 import { checkStateMachine, simulateStore } from "../../testing/index.js";
 import * as labs from "../../tools/labs/index.js";
 import { SEED } from "../harness/runner/depth.js";
@@ -57,8 +58,8 @@ const secret = "a secret that is long enough for a test";
 const ends = (runtime: Runtime) => [new Network(runtime).makeEnd("end")];
 const idleClerk = (runtime: Runtime) => kv.makeClerk(ends(runtime), { runtime });
 const disk = (runtime: Runtime) => new sim.SimDisk(runtime).mount();
-const sockets = (runtime: Runtime) => sim.socketsOf(new sim.LinkNetwork(runtime).host("s0"));
-const machine = () => ({ apply: () => null, snapshot: () => new Uint8Array(), restore: nothing });
+const sockets = (runtime: Runtime) => socketsOf(new sim.LinkNetwork(runtime).host("s0"));
+const machine = () => ({ apply: () => null, snapshot: () => [], restore: nothing });
 
 const ofLog = (runtime: Runtime) => ({ peers: ends(runtime), me: 0, persister: new Persister(), runtime });
 const ofServer = (runtime: Runtime) => ({
@@ -68,8 +69,7 @@ const ofServer = (runtime: Runtime) => ({
   maxRaftState: -1,
   runtime,
 });
-const ofRsm = (runtime: Runtime) => ({ ...ofServer(runtime), stateMachine: machine() });
-const ofService = (runtime: Runtime) => ({ ...ofRsm(runtime), name: "Test" });
+const ofService = (runtime: Runtime) => ({ ...ofServer(runtime), stateMachine: machine(), name: "Test" });
 const ofClient = (runtime: Runtime) => ({ name: "Test", servers: ends(runtime), runtime });
 const ofProposer = (runtime: Runtime) => ({ register: { key: "k", version: 0 }, acceptors: ends(runtime), runtime });
 const ofNetwork = (runtime: Runtime) => ({ runtime, sockets: sockets(runtime), secret });
@@ -123,8 +123,6 @@ export const TABLE: Record<string, Row> = {
   ...methods("Proposer", (runtime) => new paxos.Proposer(ofProposer(runtime)), { runPaxos: ["v"], finish: [null] }),
 
   makeClerk: withRequired(onlyRuntime, (options, runtime) => kv.makeClerk(ends(runtime), options)),
-  "new Clerks": withRequired(onlyRuntime, (options, runtime) => new kv.Clerks(ends(runtime), options)),
-  ...methods("Clerks", (runtime) => new kv.Clerks(ends(runtime), { runtime }), { close: [] }),
   ...Object.fromEntries(Object.entries(CALL_SAMPLES).map(([name, sample]) => [`Clerk.${name}`, ofClerk(name, sample)])),
   countKeys: async (runtime) => {
     const clerk = await store(runtime);
@@ -138,18 +136,6 @@ export const TABLE: Record<string, Row> = {
   "Transaction.putJSON": inTransaction((tx, options) => tx.putJSON("k", 1, options)),
   ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
   startKVServer: withRequired(ofServer, (options) => kv.startKVServer(options)),
-  startRsm: withRequired(ofRsm, kv.startRsm),
-  makeRsm: withRequired(
-    (runtime) => ({
-      log: makeRaft(ofLog(runtime)),
-      snapshot: null,
-      stateMachine: machine(),
-      maxRaftState: -1,
-      runtime,
-    }),
-    kv.makeRsm,
-  ),
-  ...methods("Rsm", (runtime) => kv.startRsm(ofRsm(runtime)).rsm, { submit: [1], read: [nothing] }),
 
   startShardServer: withRequired(ofServer, shards.startShardServer),
   makeShardClerk: withRequired(ofShards, shards.makeShardClerk),
@@ -169,13 +155,11 @@ export const TABLE: Record<string, Row> = {
   }),
 
   startService: withRequired(ofService, service.startService),
-  "new ReplicatedService": withRequired(ofService, (options) => new service.ReplicatedService(options)),
   ...methods("ReplicatedService", (runtime) => kv.startKVServer(ofServer(runtime)), { read: [nothing] }),
   "new Client": withRequired(ofClient, (options) => new service.Client(options)),
   ...methods("Client", (runtime) => new service.Client(ofClient(runtime)), {
     submit: [1],
     query: [1],
-    ask: [1],
     close: [],
   }),
 
@@ -298,13 +282,8 @@ export const EXEMPT: readonly string[] = [
   // The parameter is data, or a runtime.
   "Leaf.put",
   "SortedList.add",
-  "SortedList.replace",
-  "SortedList.replace 2",
   "SortedList.delete",
-  "new SnapshotParts",
   "CallOwner.moveTo",
-  // The user implements this method, and kvraft calls it.
-  "Listener.listen",
   // unstorage passes the options of all drivers to each.
   "KvraftDriver.setItem",
   "KvraftDriver.setItemRaw",
@@ -313,8 +292,6 @@ export const EXEMPT: readonly string[] = [
   // These are base classes and parts, which receive all options of the object that owns and has checked them.
   "new Machine",
   "new KvNode",
-  "new Lanes",
-  "new Rsm",
-  "new Sessions",
+  "new ReplicatedService",
   "NodeBackups.backup",
 ];

@@ -1,6 +1,6 @@
 // @module-tag slow
-// On a user's object or subclass, kvraft uses only documented names and the symbols of runtime/internal-keys.ts. The
-// first tests check that in the declarations. The last ones watch running servers, and so also find a name that a cast
+// On a user's object, kvraft uses only documented names and the symbols of runtime/internal-keys.ts. The
+// first test checks that in the declarations. The last ones watch running servers, and so also find a name that a cast
 // hides.
 
 import ts from "@typescript/typescript6";
@@ -9,18 +9,17 @@ import { describe, expect, test } from "vitest";
 import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/index.js";
 import { makeRaft } from "../../raft/index.js";
 import { startNode } from "../../server/index.js";
-import { Client, ReplicatedService, Rsm, Sessions } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { listener, withNodes } from "../harness/sim/node-story.js";
 import { socketsOf } from "../../sim/net/sockets.js";
 import { SEED } from "../harness/runner/depth.js";
-import { aliasChainOf, checker, ENTRY_POINTS, exportsOf, isValue, program } from "./entry-points.js";
+import { aliasChainOf, checker, ENTRY_POINTS, exportsOf, program } from "./entry-points.js";
 import { walk } from "./tidy/tree.js";
 
 /** kvraft reads the internal members of these types only on objects that it has made itself. */
 const MADE_BY_KVRAFT = [
-  // A `Client` creates these. A subclass gets a call in `begin`, and can only pass it on.
+  // A `Client` creates these.
   "Call",
   "CallOwner",
   "CallQueue",
@@ -44,34 +43,20 @@ const MADE_BY_KVRAFT = [
   "ShardMapState",
   "UserRecord",
 ];
-/**
- * kvraft reports unknown options, so all their names are its own. If a subclass may add options, the type lists the
- * reserved names.
- */
+/** kvraft refuses unknown options, so all their names are its own. */
 const SETTINGS = /Options$|^TransportTls$/;
 
 const exported = ENTRY_POINTS.flatMap(({ file }) => exportsOf(file));
 const declared = (symbol: ts.Symbol): ts.Symbol => aliasChainOf(symbol).at(-1)!;
 const isInternal = (node: ts.Node): boolean => ts.getJSDocTags(node).some(({ tagName }) => tagName.text === "internal");
 
-/** Returns the own and inherited members that have a string as their key. */
-function namesOf(type: ts.Symbol, kind: "internal" | "documented"): string[] {
+/** Returns the own and inherited members that are not internal. */
+function documentedNamesOf(type: ts.Symbol): string[] {
   return checker
     .getDeclaredTypeOfSymbol(declared(type))
     .getProperties()
-    .filter(({ declarations = [] }) => declarations.some(isInternal) === (kind === "internal"))
-    .flatMap(({ name }) => (/^(__@|#)/.test(name) ? [] : name));
-}
-
-/** Returns the name in `this.name` or `const { name } = this`, unless it is only assigned. */
-function nameReadOnThis(node: ts.Node): string | undefined {
-  const { parent } = node;
-  if (ts.isBindingElement(node) && parent.parent.initializer?.kind === ts.SyntaxKind.ThisKeyword) {
-    return (node.propertyName ?? node.name).getText();
-  }
-  if (!ts.isPropertyAccessExpression(node) || node.expression.kind !== ts.SyntaxKind.ThisKeyword) return undefined;
-  const isAssigned = ts.isBinaryExpression(parent) && parent.left === node && parent.operatorToken.getText() === "=";
-  return isAssigned ? undefined : node.name.text;
+    .filter(({ declarations = [] }) => !declarations.some(isInternal))
+    .map(({ name }) => name);
 }
 
 const types = program
@@ -91,34 +76,6 @@ test("no interface that a user can implement has an internal member with a strin
   expect([...found].sort()).toEqual(MADE_BY_KVRAFT.toSorted());
 });
 
-test("no exported class reads an internal member of its own by a string key", () => {
-  const found = new Set<string>();
-  for (const symbol of exported.filter(isValue).map(declared)) {
-    if (!(symbol.flags & ts.SymbolFlags.Class)) continue;
-    const internal = namesOf(symbol, "internal");
-    walk(symbol.valueDeclaration!, (node) => {
-      if (internal.includes(nameReadOnThis(node)!)) found.add(symbol.name);
-    });
-  }
-  // Only `startNode` can start a node, so no subclass of it ever runs.
-  expect([...found]).toEqual(["KvNode"]);
-});
-
-// Other modules read the internal getters only on instances that kvraft has constructed, so a subclass may replace
-// them.
-test.each([KvStore, Client, ReplicatedService, Rsm, Sessions])(
-  "a subclass of $name can use the internal names for its own members",
-  (Base) => {
-    const type = exported.find((symbol) => symbol.name === Base.name && isValue(symbol))!;
-    for (const name of namesOf(type, "internal")) {
-      expect(name in Base.prototype, `the field ${name} would hide a subclass's method`).toBe(true);
-      const instance = Object.create(Base.prototype);
-      instance[name] = "own";
-      expect(instance[name]).toBe("own");
-    }
-  },
-);
-
 /** Records the undocumented names that are read on objects. */
 class Spy {
   readonly undocumented = new Set<string>();
@@ -127,7 +84,7 @@ class Spy {
     const type =
       exported.find(({ name }) => name === typeName) ??
       checker.getSymbolAtLocation(types.find(({ name }) => name.text === typeName)!.name)!;
-    const documented = namesOf(type, "documented");
+    const documented = documentedNamesOf(type);
     return new Proxy(object, {
       get: (_, key) => {
         if (typeof key === "string" && !documented.includes(key)) this.undocumented.add(`${typeName}.${key}`);
@@ -163,17 +120,11 @@ describe("only documented names are read", () => {
       expect([...spy.undocumented]).toEqual([]);
     }));
 
-  test("by a node whose state machine is a subclass of KvStore", () =>
+  test("by a node whose state machine is the program's", () =>
     withNodes(async (net) => {
       const spy = new Spy();
-      const internal = namesOf(
-        exported.find(({ name }) => name === "KvStore")!,
-        "internal",
-      );
-      const start = () => {
-        const store = new KvStore();
-        for (const name of internal) Object.defineProperty(store, name, { get: () => spy.undocumented.add(name) });
-        return startNode({
+      const start = () =>
+        startNode({
           nodes: [net.addressOf(1)],
           myid: 1,
           dataDir: "/data",
@@ -182,9 +133,8 @@ describe("only documented names are read", () => {
           disk: spy.on("Disk", net.machine(1).disk.mount()),
           sockets: spy.on("Sockets", socketsOf(net.cluster.client(0))),
           logger: spy.on("Logger", listener().logger),
-          stateMachines: { own: spy.on("StateMachine", store) },
+          stateMachines: { own: spy.on("StateMachine", new KvStore()) },
         });
-      };
       const first = await start();
       await first.rsm("own").submit([OpKind.put, "k", "v"]);
       await first.snapshot("own");

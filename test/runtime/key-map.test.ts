@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type TransactionOp } from "../../kvraft/index.js";
 import { KeyMap, MAX_HASHED_LENGTH, SeededRandom } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const long = (name: string | number): string => String(name).padStart(MAX_HASHED_LENGTH + 1, "x");

@@ -71,7 +71,9 @@ describe("an authority is replaced without a failed call, and its certificates a
     const cluster = await EtcdNodes.prepare(3);
     const ids = [1, 2, 3];
     const files = ids.map((id) => new PemFiles(old.issue(`${id}`, "127.0.0.1")));
-    const nodes = await Promise.all(ids.map((id) => cluster.start(id, { tls: files[id - 1]!.setting, timeout: 1000 })));
+    const nodes = await Promise.all(
+      ids.map((id) => cluster.start(id, { tls: files[id - 1]!.setting, electionTimeout: 1000 })),
+    );
     const own = new PemFiles(old.issue("app"));
     const steady = new SteadyClient(addressOf(nodes[0]!), { tls: own.setting });
     await steady.start();

@@ -71,8 +71,7 @@ export function jsonInputs(bytes: number): string[] {
 }
 
 /** An input for each kind, and any further ones for its other forms. */
-type Table<Kinds> = Record<Exclude<keyof Kinds, "read" | "keepLease">, readonly unknown[]> &
-  Record<string, readonly unknown[]>;
+type Table<Kinds> = Record<keyof Kinds, readonly unknown[]> & Record<string, readonly unknown[]>;
 
 /** Returns a command of each kind. Those that only a leader may write are refused, which must be cheap too. */
 export function nativeCommands(bytes: number): Table<typeof OpKind> {

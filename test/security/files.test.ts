@@ -38,7 +38,7 @@ describe("other users of the machine cannot read a node's data or secrets", () =
     const dataDir = join(scratch(), "made", "data");
     const nodes = await addresses(1);
     const run = async (): Promise<void> => {
-      const node = await startNode({ nodes, myid: 1, dataDir, timeout: 50 });
+      const node = await startNode({ nodes, myid: 1, dataDir, electionTimeout: 50 });
       await node.clerk.append("k", "v");
       await node.snapshot("kv");
       await node.close();

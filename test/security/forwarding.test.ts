@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { decode, encode } from "../../runtime/index.js";
-import { socketsOf } from "../../sim/index.js";
+import { socketsOf } from "../../sim/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SentRequest } from "../../transport/connection.js";
 import type { ClaimedCaller } from "../../transport/handshake.js";

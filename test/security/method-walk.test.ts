@@ -25,7 +25,7 @@ test("no method of either port lets one caller use up a node process with a heap
     "cluster-id": CLUSTER_ID,
     "etcd-port": etcdPort,
     // A node that pauses for longer than this doubts its list of users, and a busy machine must not cause that.
-    timeout: 10_000,
+    "election-timeout": 10_000,
   };
   const program = new Program(["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], {
     nodeFlags: ["--max-old-space-size=128"],

@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 
 import { encode } from "../../runtime/index.js";
 import { connect as connectNodes, type NodeAddress } from "../../server/index.js";
-import { simulate, socketsOf } from "../../sim/index.js";
+import { simulate, socketsOf } from "../../sim/internal.js";
 import { FrameKind } from "../../transport/framing/frames.js";
 import { type Logger, RateLimitedLogger } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";

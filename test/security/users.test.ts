@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { encode } from "../../runtime/index.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
-import { socketsOf } from "../../sim/index.js";
+import { socketsOf } from "../../sim/internal.js";
 import { parseUserSecret, userCredential } from "../../transport/auth/credentials.js";
 import { FrameDecoder, FrameKind } from "../../transport/framing/frames.js";
 import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";

@@ -329,10 +329,9 @@ function rethrowUnlessRemote(error: Error): void {
   if (error.name !== "RemoteError") throw error;
 }
 
-/** Fails if a kind has no input. The exceptions are deprecated names, and the kind that wraps the others. */
+/** Fails if a kind has no input. The exception is the kind that wraps the others. */
 function expectInputsFor(kinds: object, inputs: object): void {
-  const exceptions = ["read", "keepLease", "routed"];
-  expect([...Object.keys(inputs), ...exceptions]).toEqual(expect.arrayContaining(Object.keys(kinds)));
+  expect([...Object.keys(inputs), "routed"]).toEqual(expect.arrayContaining(Object.keys(kinds)));
 }
 
 /** Lists the methods that a client can reach, from the names that the node offers in place of an unknown one. */

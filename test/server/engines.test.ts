@@ -48,7 +48,7 @@ test.each(ENGINE_NAMES)("commands are timed from the storage to the state machin
 
 describe("two engines", () => {
   test.each(ENGINE_NAMES)("data of %s are refused by the other engine, and left unchanged", async (engine) => {
-    const options = { nodes: await addresses(1), myid: 1, dataDir: scratch(), timeout: 50 };
+    const options = { nodes: await addresses(1), myid: 1, dataDir: scratch(), electionTimeout: 50 };
     {
       await using node = await startNode({ ...options, engine });
       await node.clerk.put("k", "v");
@@ -131,7 +131,7 @@ function eventsOf(node: KvNode): SnapshotEvent[] {
 describe("a Paxos cluster reports on its log", { tags: "slow" }, () => {
   test("status, transfer, snapshots taken and installed, inspect", async () => {
     // An election would add an entry and might replace the leader.
-    const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0, timeout: 1000, disk: blockingDisk });
+    const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0, electionTimeout: 1000, disk: blockingDisk });
     await using client = connect({ nodes: nodes.addresses });
     for (let i = 0; i < 20; i++) await client.clerk.put(`key ${i % 7}`, `value ${i}`);
     const target = 1 + ((await nodes.leader()).id % 3);

@@ -15,7 +15,12 @@ import { blockingDisk } from "./blocking-disk.js";
 
 describe("a node", () => {
   test("a single node keeps its writes across a restart", async () => {
-    const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch(), timeout: 50 };
+    const options = {
+      nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
+      myid: 1,
+      dataDir: scratch(),
+      electionTimeout: 50,
+    };
     {
       await using node = await startNode(options);
       await node.clerk.put("a", "1");
@@ -80,7 +85,7 @@ describe("a node", () => {
 
   test("any of three nodes serves, and closing the leader transfers leadership", { tags: "slow" }, async () => {
     // The successor's first election must not time out.
-    const nodes = await TestNodes.start(3, { maxRaftState: 20_000, timeout: 1000, disk: blockingDisk });
+    const nodes = await TestNodes.start(3, { maxRaftState: 20_000, electionTimeout: 1000, disk: blockingDisk });
     await nodes.node(1).clerk.put("k", "v");
     for (const node of nodes.all) expect(await node.clerk.get("k")).toBe("v");
     const leader = await nodes.leader();
@@ -107,7 +112,7 @@ describe("events and warnings", () => {
     const options = {
       nodes: [{ id: 7, host: "127.0.0.1", port: 0 }],
       myid: 7,
-      timeout: 50,
+      electionTimeout: 50,
       enableDataPersistence: false,
     };
     await using node = await startNode({ ...options, logger: { debug: note, info: note, warn: note, error: note } });
@@ -127,7 +132,12 @@ describe("events and warnings", () => {
         throw new Error("out of paper");
       }
     }
-    const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, timeout: 50, dataDir: scratch() };
+    const options = {
+      nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
+      myid: 1,
+      electionTimeout: 50,
+      dataDir: scratch(),
+    };
     await using node = await startNode({ ...options, stateMachines: { broken: new Broken() } });
     const failure = new Promise((resolve) => node.once("error", (error, group) => resolve({ error, group })));
     while (node.leaderOf("broken") === null) await new Promise((resolve) => node.once("leader", resolve));
@@ -158,7 +168,10 @@ describe("TLS", () => {
     };
     const [address] = await addresses(1);
     const config = join(dataDir, "node.json");
-    writeFileSync(config, JSON.stringify({ nodes: [address], myid: 1, tls: write("node", "1"), timeout: 50, dataDir }));
+    writeFileSync(
+      config,
+      JSON.stringify({ nodes: [address], myid: 1, tls: write("node", "1"), electionTimeout: 50, dataDir }),
+    );
     await using _node = await startNode(readConfigFile(config) as unknown as NodeOptions);
     const client = join(dataDir, "client.json");
     writeFileSync(client, JSON.stringify({ nodes: [address], tls: write("client", "cli") }));
@@ -177,7 +190,7 @@ describe("TLS", () => {
     { tags: "slow" },
     async () => {
       const authority = new Authority("the cluster's");
-      const nodes = await TestNodes.prepare(3, { timeout: 300 });
+      const nodes = await TestNodes.prepare(3, { electionTimeout: 300 });
       await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: tlsOf(authority, String(id)) })));
       await using client = connect({ nodes: nodes.addresses, tls: tlsOf(authority, "somebody") });
       await client.clerk.put("k", "v");
@@ -203,7 +216,7 @@ test("a failed start closes everything that it opened", async () => {
   const nodes = await TestNodes.start(1);
   const [address] = nodes.addresses;
   const dataDir = scratch();
-  const options = { nodes: [address!], myid: 1, dataDir, timeout: 50 };
+  const options = { nodes: [address!], myid: 1, dataDir, electionTimeout: 50 };
   await expect(startNode(options)).rejects.toMatchObject({ code: "LISTEN_FAILED" });
   await nodes.stop(1);
   await using node = await startNode(options);

@@ -3,11 +3,13 @@ import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
+import { Client, makeRaft, Network, Persister, Server, simulate, startService } from "../../index.js";
 import { engines } from "../../server/group/engines.js";
 import { backupFromDirectory, type KvNode, PaxosClient, PaxosNode, restore, startNode } from "../../server/index.js";
 import { openStorage } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";
 import { freePorts, scratch } from "../harness/process/nodes.js";
+import { SEED } from "../harness/runner/depth.js";
 
 // test/fixtures/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine
 // on each engine, and groups with callbacks. All have a snapshot followed by a log, several terms, and open sessions.
@@ -22,7 +24,7 @@ async function copyOf(name: string) {
   const ports = await freePorts(IDS.length);
   const nodes = IDS.map((id, i) => ({ id, host: "127.0.0.1", port: ports[i] as number }));
   const expected: unknown = JSON.parse(readFileSync(join(OLD, `${name}.json`), "utf8"));
-  return { dataDir, nodes, expected, common: { clusterId: "old", timeout: 300, learningInterval: 50 } };
+  return { dataDir, nodes, expected, common: { clusterId: "old", electionTimeout: 300, heartbeatInterval: 50 } };
 }
 
 /** Counts and adds up numbers. */
@@ -81,9 +83,29 @@ test("the upgrade names servers by id: ballots keep their order and proposers, a
   expect(IDS).toContain(vote);
 });
 
+test("a service opens the bare commands and the one-piece snapshot that startRsm stored", () =>
+  simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
+    const network = new Network(runtime);
+    const servers = [network.makeEnd("self", "server")];
+    const persister = new Persister();
+    const log = makeRaft({ peers: servers, me: 0, persister, runtime });
+    await runtime.clock.sleep(3000);
+    log.start(10);
+    const { value: applied } = await log.applyCh[Symbol.asyncIterator]().next();
+    log.snapshot(applied.index, Buffer.from("[1,10]"));
+    log.start(1);
+    await runtime.clock.sleep(1000);
+    log.kill();
+
+    const common = { name: "Sum", servers, runtime };
+    const own = { me: 0, persister: persister.copy(), maxRaftState: -1, stateMachine: new Sum() };
+    network.addServer("server", new Server(startService({ ...common, ...own }).service));
+    expect(await new Client(common).submit(100)).toEqual([3, 111]);
+  }));
+
 test("groups with callbacks that 0.1 wrote are called for the same items", { tags: "slow" }, async () => {
   const { dataDir, nodes, expected, common } = await copyOf("groups");
-  const { clusterId, ...settings } = common;
+  const { clusterId, electionTimeout: timeout, heartbeatInterval: learningInterval } = common;
   const bare: string[] = [];
   let items: string[] = [];
   const keeping = {
@@ -94,7 +116,10 @@ test("groups with callbacks that 0.1 wrote are called for the same items", { tag
   const running = IDS.map((myid, i) => {
     const groups = i === 0 ? { 1: (bytes: Uint8Array) => bare.push(Buffer.from(bytes).toString()), 2: keeping } : {};
     const others = { 1: () => 0, 2: { apply: () => 0, snapshot: () => new Uint8Array(0), restore: () => {} } };
-    return new PaxosNode({ ...settings, nodes, myid, dataDir }, { clusterId, groups: { ...others, ...groups } });
+    return new PaxosNode(
+      { timeout, learningInterval, nodes, myid, dataDir },
+      { clusterId, groups: { ...others, ...groups } },
+    );
   });
   const client = new PaxosClient({ nodes, clusterId });
   onTestFinished(async () => {

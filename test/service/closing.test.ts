@@ -23,19 +23,15 @@ async function afterClose(runtime: Runtime, step: (client: Client<string, string
   return outcome;
 }
 
-test.each<ServiceCallOptions>([
-  { isTracked: true, longPoll: true },
-  { isTracked: true, waits: true },
-  { isPart: true, waits: true },
-])("close refuses a long poll that a tracked operation begins after it: %j", (options) =>
+test("close refuses a long poll that a tracked operation begins after it", () =>
   simulate({ seed: SEED, limitMs: 60_000 }, async (runtime) => {
+    const options: ServiceCallOptions = { isTracked: true, longPoll: true };
     expect(await afterClose(runtime, (client) => client.query("unanswered", options))).toBe("CLOSED");
-  }),
-);
+  }));
 
 test.each([
   ["query", { isTracked: true }],
-  ["query", { isTracked: true, longPoll: false, waits: true }],
+  ["query", { isTracked: true, longPoll: false }],
   ["submit", { isTracked: true }],
   ["submit", { isTracked: true, longPoll: true }],
 ] as const)("close lets a tracked operation finish with %s and %j", (method, options) =>

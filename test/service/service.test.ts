@@ -13,7 +13,7 @@ import {
   Sessions,
   startService,
   type StateMachine,
-} from "../../service/index.js";
+} from "../../service/internal.js";
 import { type NodeContext, ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { ENGINES } from "../../tools/labs/subjects.js";
 import { byDepth } from "../harness/runner/depth.js";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { countKeys, makeClerk } from "../../kvraft/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { joinGroups, leaveGroups, shardOf } from "../../shards/index.js";
 import { adviceOf, failedScan, keysOf } from "../harness/compacted-scan.js";
 import { SHARDS, shardStory } from "../harness/sim/shard-story.js";

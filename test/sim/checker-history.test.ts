@@ -192,10 +192,10 @@ describe("checker: command line", () => {
   });
 
   test("2: invalid options", async () => {
-    for (const args of [["check"], ["check", "--timeout-ms", "soon", file(good)], ["check", "--nosuch", file(good)]]) {
+    for (const args of [["check"], ["check", "--timeout", "soon", file(good)], ["check", "--nosuch", file(good)]]) {
       const { code, err } = await kvraft(args);
       expect(code, args.join(" ")).toBe(2);
-      expect(err).toMatch(/error: |--timeout-ms must be a number above 0, not "soon"/);
+      expect(err).toMatch(/error: |--timeout must be a number above 0, not "soon"/);
     }
   });
 });

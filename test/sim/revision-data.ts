@@ -1,6 +1,6 @@
 import { KvStore, OpKind, QueryKind, type Value, type WriteOp } from "../../kvraft/index.js";
 import type { Random } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import type { HistoryEvent, HistoryFunction, HistoryRange, HistoryStep, HistoryValue } from "../../sim/index.js";
 
 // Histories whose answers name their revisions, as the real store gives them.

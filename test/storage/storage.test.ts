@@ -63,8 +63,8 @@ describe("durable storage", () => {
       expect(again.load().head).toEqual([1, 2]);
       expect(texts(again)).toEqual(["c", "D", "-", "-", "G"]);
       expect(again.load().snapshot).toMatchObject({ index: 2, about: [1] });
-      expect(again.readSnapshot()).toEqual(new Uint8Array(10).fill(2));
-      expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false });
+      expect(Uint8Array.from(Buffer.concat(again.load().snapshot!.data.parts))).toEqual(new Uint8Array(10).fill(2));
+      expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false });
     }));
 
   test("an installed snapshot replaces the entries up to its index, and the truncated ones", () =>

@@ -72,12 +72,12 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
 // server/simulated/group/failover.test.ts shows that the two do not wait for the third.
 crashTest(
   "two nodes work while the third is down from the beginning, and it catches up when it starts",
-  { settings: { timeout: TIMEOUT_MS } },
+  { settings: { electionTimeout: TIMEOUT_MS } },
   startLate,
 );
 
 crashTest(
   "a node with a wiped data directory is refused at every start, until the operator requests a copy",
-  { settings: { timeout: TIMEOUT_MS }, limitMs: 200_000 },
+  { settings: { electionTimeout: TIMEOUT_MS }, limitMs: 200_000 },
   wipe,
 );

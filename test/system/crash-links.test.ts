@@ -67,7 +67,7 @@ function shuffled<T>(items: readonly T[], random: Random): T[] {
 
 crashTest(
   "links are cut in both directions and in one, delayed, slowed down and reset: service continues",
-  { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: MAX_RAFT_STATE } },
+  { limitMs: 150_000, settings: { electionTimeout: TIMEOUT_MS, maxRaftState: MAX_RAFT_STATE } },
   async (scene) => {
     for (const fault of shuffled(faultsOf(scene), scene.random)) await fault();
   },
@@ -86,12 +86,12 @@ function settledLeader(cluster: Scene["cluster"]) {
 // has a short timeout here: it soon calls for an election, and nothing else can explain a new term.
 crashTest(
   "a follower that is cut off does not depose the leader, even when it returns",
-  { settings: { timeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: MAX_RAFT_STATE } },
+  { settings: { electionTimeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: MAX_RAFT_STATE } },
   async ({ cluster, links, load }) => {
     const leader = await settledLeader(cluster);
     const [follower, other] = cluster.others(leader.id) as [number, number];
     await cluster.terminate(follower);
-    await cluster.start(follower, "--timeout", String(TIMEOUT_MS));
+    await cluster.start(follower, "--election-timeout", String(TIMEOUT_MS));
     const catchUp = async (): Promise<void> => {
       const { commitIndex } = await cluster.until(leader.id, "replies", () => true);
       await cluster.until(follower, "catches up", (group) => group.commitIndex >= commitIndex);

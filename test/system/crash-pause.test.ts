@@ -84,7 +84,7 @@ const PAUSES: Readonly<Record<EngineName, readonly Pause[]>> = {
 
 crashTest(
   "a leader stopped with SIGSTOP steps down when it continues, and answers no read with old values",
-  { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: MAX_RAFT_STATE } },
+  { limitMs: 150_000, settings: { electionTimeout: TIMEOUT_MS, maxRaftState: MAX_RAFT_STATE } },
   async (scene) => {
     for (const { pauseMs, isCutOff } of PAUSES[scene.engine]) await pauseLeader(scene, pauseMs, isCutOff);
     await pauseFollowers(scene);

@@ -114,7 +114,7 @@ describe("kvraft serve", { tags: "slow" }, () => {
       .map(({ id }) => {
         const all = list.map((each) => `${each.id}=${each.host}:${each.port}`).join(",");
         // The test counts terms, so a stalled process must not cause an election.
-        const flags = ["--myid", String(id), "--data-dir", scratch(), "--timeout", "2500"];
+        const flags = ["--myid", String(id), "--data-dir", scratch(), "--election-timeout", "2500"];
         return new Program(["serve", "--nodes", all, ...flags]);
       });
     await Promise.all(nodes.map((node) => node.event(({ type }) => type === "ready")));

@@ -12,7 +12,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { SnapshotWriter } from "../../etcd/index.js";
 import { KvStore, OpKind, type Clerk } from "../../kvraft/index.js";
 import { openStore, startNode } from "../../server/index.js";
-import { NO_LIMITS } from "../../service/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { ROOT } from "../harness/documents.js";
 import { BUILT_SERVER, PROGRAM } from "../harness/process/processes.js";

@@ -370,7 +370,7 @@ export const MISTAKES: Record<string, Mistake> = {
   ],
   "one Buffer as the snapshot, restored as chunks": [
     totalsWith({ snapshot: () => chunkOf([]) }),
-    "snapshot() returns one Uint8Array",
+    "snapshot() must return a list of Uint8Arrays",
     0,
   ],
   "a canonical snapshot in insertion order": [
@@ -547,14 +547,6 @@ export const CORRECT: Record<string, CheckStateMachineOptions> = {
       for await (const chunk of chunks as unknown as AsyncIterable<Uint8Array>) {
         this.totals.set(...(jsonOf([chunk]) as [string, number]));
       }
-    },
-  }),
-  "a snapshot in one piece, as in release 0.1.0": totalsWith({
-    snapshot() {
-      return chunkOf([...this.totals]);
-    },
-    restore(bytes) {
-      this.totals = new Map(parse([bytes as unknown as Uint8Array]));
     },
   }),
   "a command that isCommand refuses": totalsWith(

@@ -374,7 +374,7 @@ describe("a flood of bad frames", () => {
           }),
         );
       });
-      const limits = { backoffMinMs: 1, backoffMaxMs: 2, patienceMs: 5 };
+      const limits = { backoffMinMs: 1, backoffMaxMs: 2, rpcTimeoutMs: 5 };
       const end = world.connect(port, { limits });
       const isEnough = (calls: number): boolean => calls >= 200 && connections > 20;
       for (let i = 0; i < 2000 && !isEnough(i); i++) {

@@ -150,7 +150,7 @@ describe("a peer that does not answer", () => {
     const { address } = await world.listen({
       server: serverOf({ Never: () => new Promise(() => {}), Now: () => ({}) }),
     });
-    const end = world.connect(address.port, { limits: { patienceMs: 80 } });
+    const end = world.connect(address.port, { limits: { rpcTimeoutMs: 80 } });
     await end.ready();
     const never = [timed(() => end.call("Test.Never", 0)), timed(() => end.call("Test.Never", 0))];
     expect(await end.call("Test.Now", 0)).toEqual({});

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Socket } from "../../runtime/index.js";
-import { simulate, socketsOf, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/index.js";
+import { simulate, socketsOf, startCluster, type Cluster, type Process, type SimRuntime } from "../../sim/internal.js";
 import { connectTo, listen, type ConnectOptions, type NodeEnd, type TcpEnd } from "../../transport/index.js";
 import { Channel } from "../../transport/framing/channel.js";
 import { FrameKind } from "../../transport/framing/frames.js";
@@ -475,7 +475,7 @@ describe("a process that was stalled", () => {
 
   test("does not count the stall against a frame that is arriving", () =>
     story(async (world) => {
-      const end = world.connect({ limits: { patienceMs: 60_000 } });
+      const end = world.connect({ limits: { rpcTimeoutMs: 60_000 } });
       await end.ready();
       world.speed = 100;
       const call = end.call("Test.Size", "x".repeat(300_000));

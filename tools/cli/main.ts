@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { Command, CommanderError } from "commander";
 
 import { GcPacer, setGcPacer } from "../../runtime/memory/gc-pacing.js";
-import { nearest, visibleLine, visible } from "../../runtime/index.js";
+import { nearest, replacementOf, visibleLine, visible } from "../../runtime/index.js";
 import { warn } from "./command.js";
 import { HELP_HEADING, HELP_LAYOUT } from "./help.js";
 import { addCommandsFor, commandFirst } from "./index.js";
@@ -64,11 +64,19 @@ export async function main(given: readonly string[], outside: Outside = processO
   } catch (error) {
     // Commander has already printed the error. It also throws for --help and --version, with exit code 0.
     if (!(error instanceof CommanderError)) throw error;
-    if (error.code === "commander.unknownOption" && called?.registeredArguments.length) {
-      outside.err('(if an argument begins with "-", put "--" before it, and all flags before that)\n');
-    }
+    if (error.code === "commander.unknownOption" && called !== undefined) outside.err(unknownFlagHint(called, error));
     outside.setExitCode(error.exitCode === 0 ? 0 : Exit.usage);
   }
+}
+
+/** Returns the line to print after Commander's error about an unknown flag, or "". */
+function unknownFlagHint(command: Command, { message }: CommanderError): string {
+  const [typed = ""] = /--[\w-]+/.exec(message) ?? [];
+  const flags = command.options.flatMap(({ long }) => long ?? []);
+  const replacement = replacementOf(typed, flags);
+  if (replacement !== undefined) return `(write ${replacement} in place of ${typed})\n`;
+  if (command.registeredArguments.length === 0) return "";
+  return '(if an argument begins with "-", put "--" before it, and all flags before that)\n';
 }
 
 /** How long a stopped node waits for the reader of its last log lines. */

@@ -7,7 +7,7 @@ import { KvStore, OpKind, StepKind } from "../../../kvraft/internal.js";
 import type { EtcdOp, EtcdStep, Int64, KVServer, StoreClient, Value } from "../../../kvraft/internal.js";
 import { Internal, type Runtime } from "../../../runtime/index.js";
 import { StateAccess } from "../../../service/server/state-access.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { Memory } from "../../../transport/index.js";
 import { callOf } from "../../harness/sim/etcd-story.js";
 import { forSeeds, type Seeds } from "../../harness/sim/seeds.js";

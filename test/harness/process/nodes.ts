@@ -60,7 +60,7 @@ export class TestNodes {
       nodes: this.addresses,
       myid,
       dataDir: this.dataDir,
-      timeout: 150,
+      electionTimeout: 150,
       runtime: stallFreeRuntime(),
       ...this.#common,
       ...options,

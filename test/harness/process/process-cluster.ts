@@ -22,7 +22,7 @@ const CHANGE_MS = 15_000;
 const GROUP = "kv";
 
 /** Settings for a story with many nodes or long waits, in which heartbeats would take much of the CPU time. */
-export const FEW_HEARTBEATS: Partial<NodeConfig> = byDepth({ timeout: 600, heartbeatInterval: 200 }, {});
+export const FEW_HEARTBEATS: Partial<NodeConfig> = byDepth({ electionTimeout: 600, heartbeatInterval: 200 }, {});
 
 export interface ProcessClusterOptions {
   readonly settings?: Partial<NodeConfig>;
@@ -61,7 +61,7 @@ export class ProcessCluster extends LocalCluster {
     });
     for (const id of this.ids) {
       mkdirSync(this.dataOf(id), { recursive: true });
-      this.configure(id, { timeout: 300, ...settings, nodes: links.addressesFor(id) });
+      this.configure(id, { electionTimeout: 300, ...settings, nodes: links.addressesFor(id) });
     }
   }
 

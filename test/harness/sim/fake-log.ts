@@ -2,7 +2,7 @@ import type { ReplicatedLog, ReplicaStatus } from "../../../consensus/index.js";
 import { NotLeaderError } from "../../../raft/index.js";
 import type { ApplyMsg } from "../../../raft/index.js";
 import { SnapshotBlob, concatBytes } from "../../../runtime/index.js";
-import { Rsm, type Replicated, type ServerOptions } from "../../../service/index.js";
+import { Rsm, type Replicated, type ServerOptions } from "../../../service/internal.js";
 import { EMPTY } from "../../../storage/index.js";
 
 /** A fake replicated log in which the test controls leadership, commits and delivery. It starts as leader of term 1. */

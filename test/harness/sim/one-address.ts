@@ -1,7 +1,7 @@
 import { forkRandom, type Sockets } from "../../../runtime/index.js";
 import type { NodeAddress } from "../../../server/config/settings.js";
 import { connect, type ClientSettings, type KvClient } from "../../../server/index.js";
-import { socketsOf } from "../../../sim/index.js";
+import { socketsOf } from "../../../sim/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 
 /** The one address that the clients below are given. */

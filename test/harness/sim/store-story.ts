@@ -2,7 +2,7 @@ import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../../kv
 import { makePaxos } from "../../../paxos/index.js";
 import { makeRaft } from "../../../raft/index.js";
 import type { Runtime } from "../../../runtime/index.js";
-import { NO_LIMITS, type MakeLog } from "../../../service/index.js";
+import { NO_LIMITS, type MakeLog } from "../../../service/internal.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "./seeds.js";
 

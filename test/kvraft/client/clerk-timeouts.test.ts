@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 
-import { Clerks, makeClerk } from "../../../kvraft/index.js";
-import { Client, NO_LIMITS, Status } from "../../../service/index.js";
+import { Clerks, makeClerk } from "../../../kvraft/internal.js";
+import { Client, NO_LIMITS, Status } from "../../../service/internal.js";
 import { LEAVE } from "../../../service/messages.js";
 import { simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";

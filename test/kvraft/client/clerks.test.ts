@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { type Clerk, Clerks } from "../../../kvraft/index.js";
+import { type Clerk, Clerks } from "../../../kvraft/internal.js";
 import { RemoteError } from "../../../labrpc/index.js";
 import { SESSION_IDLE_MS } from "../../../service/server/sessions.js";
 import { clerkStory, type ClerkWorld } from "../../harness/sim/clerk-story.js";

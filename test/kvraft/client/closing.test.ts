@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { Clerks, makeClerk } from "../../../kvraft/index.js";
+import { Clerks, makeClerk } from "../../../kvraft/internal.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 
 const abortIn = (clock, ms: number): AbortSignal => {

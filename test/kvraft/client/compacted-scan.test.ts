@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { CompactedError, type Clerk, type ListOptions } from "../../../kvraft/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { adviceOf, compact, failedScan, keysOf } from "../../harness/compacted-scan.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { makeClerk, type Clerk, type Entry, type ListOptions, type Transaction } from "../../../kvraft/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { clerkStory, type ClerkWorld } from "../../harness/sim/clerk-story.js";
 
 const another = ({ cluster, runtime }: ClerkWorld): Clerk => makeClerk(cluster.clientEnds(), { runtime });

@@ -4,7 +4,7 @@ import { tracingChannel } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { KeyvKvraft } from "../../../adapters/keyv.js";
-import { KVClerk } from "../../../kvraft/client/facade.js";
+import { CALLS } from "../../../kvraft/client/call-table.js";
 import { countKeys, openStore } from "../../../server/index.js";
 
 const channel = tracingChannel("kvraft:call");
@@ -83,9 +83,7 @@ describe("the tracing channel kvraft:call", () => {
 
   test("has every method of the Clerk but every()", async () => {
     const { kv, begun } = await traced();
-    const methods = Object.getOwnPropertyNames(KVClerk.prototype).filter(
-      (name) => !/^(constructor|every|close)$/.test(name),
-    );
+    const methods = Object.keys(CALLS).filter((name) => !/^(every|close)$/.test(name));
     for (const method of methods) {
       const result = kv[method]("k", { signal: AbortSignal.abort() });
       await (result[Symbol.asyncIterator]?.().next() ?? result).catch(() => {});

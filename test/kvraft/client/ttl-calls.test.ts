@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { KvStore, OpKind, QueryKind, type Clerk, type Entry } from "../../../kvraft/index.js";
 import { ListFlag } from "../../../kvraft/internal.js";
 import { Internal, SeededRandom, type Clock } from "../../../runtime/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { randomWrites } from "../../harness/random-writes.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { shardStory } from "../../harness/sim/shard-story.js";

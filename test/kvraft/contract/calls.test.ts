@@ -4,7 +4,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { CALLS } from "../../../kvraft/client/call-table.js";
-import { KVClerk } from "../../../kvraft/client/facade.js";
+import { PlainClerk } from "../../../kvraft/client/clerk.js";
 import { CALL_SAMPLES, sampleArguments, type CallSample } from "../../harness/samples.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
@@ -66,7 +66,7 @@ onEveryClerk("a method works wherever it is passed, with its default timeout", a
     expect(kv[name].name).toBe(name);
     for (const [way, call] of Object.entries(ways)) {
       const result = await resultOf(name, kv, () => {
-        using spy = vi.spyOn(KVClerk.prototype, name);
+        using spy = vi.spyOn(PlainClerk.prototype, name);
         const returned = call(name, argumentsOf(name, sample));
         expect(spy.mock.calls[0][optionsAt]?.timeoutMs, `${name}, ${way}`).toBe(waits ? undefined : defaultTimeoutMs);
         return returned;
@@ -81,11 +81,10 @@ onEveryClerk("a method works wherever it is passed, with its default timeout", a
 });
 
 onEveryClerk("a program reaches none of the package's own methods", async ({ kv }) => {
-  const prototype = Object.getPrototypeOf(kv);
-  expect(new Set(Reflect.ownKeys(prototype))).toEqual(new Set(["constructor", ...Reflect.ownKeys(CALLS)]));
+  expect(Reflect.ownKeys(Object.getPrototypeOf(kv))).toEqual(["constructor"]);
   expect(Reflect.ownKeys(kv).filter((name) => !(name in CALLS) && name !== "backup")).toEqual([]);
   expect(Reflect.ownKeys(kv.constructor).sort()).toEqual(["length", "name", "prototype"]);
-  expect([kv.constructor.name, prototype.put.name, prototype.put.length]).toEqual(["KVClerk", "put", 3]);
+  expect(kv.constructor.name).toBe("KVClerk");
 });
 
 onEveryClerk("a spy sees the program's calls, and none that the Clerk makes itself", async ({ kv }) => {

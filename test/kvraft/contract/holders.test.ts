@@ -3,7 +3,7 @@
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
-import { Clerks, makeClerk, type Clerk, type HeldLock } from "../../../kvraft/index.js";
+import { Clerks, makeClerk, type Clerk, type HeldLock } from "../../../kvraft/internal.js";
 import { openStore } from "../../../server/index.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { withNodes } from "../../harness/sim/node-story.js";

@@ -7,7 +7,7 @@ import { KvStore, makeClerk, OpKind, QueryKind, startKVServer } from "../../../k
 import type { Clerk, KVServer, KVServerOptions } from "../../../kvraft/index.js";
 import { isWriteOp } from "../../../kvraft/internal.js";
 import type { Clock, Runtime } from "../../../runtime/index.js";
-import { Client, NO_LIMITS } from "../../../service/index.js";
+import { Client, NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT } from "../../../tools/labs/subjects.js";

@@ -7,7 +7,7 @@ import { isCommandFor, servesLock, ttlsIn } from "../../../kvraft/command-table.
 import { KvStore, makeClerk, OpKind, startKVServer, type WriteOp } from "../../../kvraft/index.js";
 import { LeaseExpiry } from "../../../kvraft/server/lease-expiry.js";
 import { TtlThrottle } from "../../../kvraft/server/ttl-throttle.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { FIRST_SEEDS, FIXED_SEED, SEED } from "../../harness/runner/depth.js";

@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp } from "../../../kvraft/index.js";
 import { LARGE_LEASE_KEYS } from "../../../kvraft/store/leases/leases.js";
 import { Internal, SeededRandom } from "../../../runtime/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e5 } };

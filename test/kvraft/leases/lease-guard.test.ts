@@ -5,7 +5,7 @@ import { touchedByWrite } from "../../../kvraft/command-table.js";
 import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/index.js";
 import { withLeases, withOwners } from "../../../kvraft/server/lease-guard.js";
 import type { Caller } from "../../../labrpc/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 
 const BY = { rules: 2, limits: NO_LIMITS };
 const RIGHTS: Record<string, string[]> = { a: ["a/", "z/", "é/", "\uffee/", "\ud83d"], b: ["b/"] };

@@ -14,7 +14,7 @@ import {
 import { LeaseExpiry } from "../../../kvraft/server/lease-expiry.js";
 import { Leases } from "../../../kvraft/store/leases/leases.js";
 import { type Clock, TimeoutError } from "../../../runtime/index.js";
-import { Client, NO_LIMITS } from "../../../service/index.js";
+import { Client, NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT, type Subject } from "../../../tools/labs/subjects.js";

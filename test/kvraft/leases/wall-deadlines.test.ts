@@ -4,7 +4,7 @@ import { KvStore, OpKind } from "../../../kvraft/index.js";
 import { rebasedSnapshot } from "../../../kvraft/internal.js";
 import { MAX_COHORTS, WallDeadlines } from "../../../kvraft/store/leases/wall-deadlines.js";
 import { decode } from "../../../runtime/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 
 const EPOCH_MS = 1.9e12;
 const HOUR_MS = 3_600_000;

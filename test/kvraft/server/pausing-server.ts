@@ -1,6 +1,6 @@
 import { makeClerk, startKVServer, type Clerk, type KVServer, type KVServerOptions } from "../../../kvraft/index.js";
 import { Internal, poll, type Runtime } from "../../../runtime/index.js";
-import { NO_LIMITS, type MakeLog } from "../../../service/index.js";
+import { NO_LIMITS, type MakeLog } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../../harness/runner/depth.js";

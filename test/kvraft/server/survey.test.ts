@@ -9,7 +9,7 @@ import { KvStore, OpKind, type WriteOp } from "../../../kvraft/index.js";
 import { leasesPage, sizesPage } from "../../../kvraft/server/survey-pages.js";
 import { FIRST_EMPTY_LEASE, type SurveyPage } from "../../../kvraft/survey.js";
 import { realRuntime, SLICE_WORK, workDone } from "../../../runtime/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { Tally } from "../../../tools/cli/survey/tally.js";
 
 const KEYS = 40_000;

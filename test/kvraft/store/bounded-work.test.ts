@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/index.js";
 import { ListFlag } from "../../../kvraft/commands.js";
 import { Internal, runSlice, SeededRandom, WorkBudget, workDone, type Steps } from "../../../runtime/index.js";
-import { NO_LIMITS, type StateLimits } from "../../../service/index.js";
+import { NO_LIMITS, type StateLimits } from "../../../service/internal.js";
 import { Usage } from "../../../shards/server/usage.js";
 import { randomWrites } from "../../harness/random-writes.js";
 import { SEED } from "../../harness/runner/depth.js";
@@ -99,20 +99,6 @@ test.each([1, 3])("random writes have the same results and history at every paus
   const changes = [QueryKind.changes, "", 1] as const;
   expect(stateOf(paused) === stateOf(whole)).toBe(true);
   expect(JSON.stringify(paused.query(changes)) === JSON.stringify(whole.query(changes))).toBe(true);
-});
-
-test("a subclass that overrides apply sees every command", () => {
-  class Logged extends KvStore {
-    override apply(...args: Parameters<KvStore["apply"]>) {
-      return super.apply(...args);
-    }
-  }
-  expect(new Logged()[Internal.stepsOf](ALL as WriteOp, contextOf(3))).toBeUndefined();
-});
-
-test("the commands that a subclass adds need no higher cluster version", () => {
-  const own = [{ type: "swap" }, ["swap", "a", "b"], ["toString"], "6 apples", [-1]];
-  for (const command of own) expect(new KvStore().minRules(command as never)).toBe(1);
 });
 
 test("an expiry of empty leases spares one that has got a key", () => {

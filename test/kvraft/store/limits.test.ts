@@ -15,10 +15,10 @@ import {
   type Value,
   type WriteOp,
   type WriteResult,
-} from "../../../kvraft/index.js";
+} from "../../../kvraft/internal.js";
 import { KVServer as Server } from "../../../kvraft/server/server.js";
 import { concatBytes, decode, encode } from "../../../runtime/index.js";
-import { type ApplyContext, NO_LIMITS, type StateLimits } from "../../../service/index.js";
+import { type ApplyContext, NO_LIMITS, type StateLimits } from "../../../service/internal.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { forSeeds } from "../../harness/sim/seeds.js";

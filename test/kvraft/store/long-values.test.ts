@@ -18,7 +18,7 @@ import { SeededRandom, utf8Length } from "../../../runtime/index.js";
 import { resolveNode } from "../../../server/config/config.js";
 import { partOfMemory, stateLimitsOf } from "../../../server/config/state-limits.js";
 import { openStore } from "../../../server/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { SEED, seedsOf } from "../../harness/runner/depth.js";
 

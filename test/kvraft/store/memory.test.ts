@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 
 import { expect, test } from "vitest";
 
-import { DEFAULT_HISTORY_BYTES, OpKind, type WriteOp } from "../../../kvraft/index.js";
+import { DEFAULT_HISTORY_BYTES, OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import { oldGenerationBytes } from "../../../runtime/memory/heap.js";
 import { encode } from "../../../runtime/index.js";
 import { logLimitsOf, stateLimitsOf, withRoomForUncounted } from "../../../server/config/state-limits.js";

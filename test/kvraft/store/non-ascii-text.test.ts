@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 
 import { KvStore, OpKind } from "../../../kvraft/index.js";
 import { decode, encode, SeededRandom } from "../../../runtime/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { SEED } from "../../harness/runner/depth.js";
 
 const CONTEXT = { rules: 3, limits: NO_LIMITS };

@@ -7,7 +7,7 @@ import { KvStore, OpKind, type WriteOp } from "../../../kvraft/index.js";
 import { sizeOf } from "../../../kvraft/store/items/items.js";
 import { ChunkKind } from "../../../kvraft/store/snapshots/store-snapshot.js";
 import { decode, encode, Internal, SeededRandom } from "../../../runtime/index.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { FIRST_SEEDS, FIXED_SEED } from "../../harness/runner/depth.js";
 import { stamped, stampedStore } from "../../harness/stamped-store.js";
 import { chunksOf, restored } from "../snapshots.js";

@@ -5,7 +5,7 @@ import { touchedByWrite } from "../../../kvraft/command-table.js";
 import { MAX_TRANSACTION_RANGES, RANGE } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, type RangeCondition, type SimpleOp, type WriteOp } from "../../../kvraft/index.js";
 import { SortedList } from "../../../kvraft/store/tree/sorted-list.js";
-import { NO_LIMITS } from "../../../service/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ModelStore } from "../../../tools/sweep/invariants/model-store.js";
 import { randomWrites } from "../../harness/random-writes.js";

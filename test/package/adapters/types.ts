@@ -46,6 +46,3 @@ export function keepTheTypeOfTheStore(clerk: Clerk): session.Store[] {
   sessionStore(clerk, clerk);
   return [sessionStore<session.Store>(session, clerk), sessionStore(session, clerk).on("connect", () => {})];
 }
-
-declare const derived: Parameters<typeof sessionStore>[0];
-export class DerivedStore extends derived.Store {}

@@ -1,4 +1,4 @@
-// The types of `rsm`. Programs that were written when a query's type defaulted to `never` must still compile.
+// The types of `rsm`, with and without those of a query.
 import type { GroupClient, KvClient, KvNode } from "kvraft/server";
 import type { Client } from "kvraft/service";
 
@@ -12,10 +12,6 @@ export const inferred: Client<number, string> = node.rsm("sum");
 export const castQuery: Promise<unknown> = node.rsm("sum").query("total" as never);
 export const reassigned = [node.rsm<number, string>("sum")].concat(withoutQueries);
 
-export const mockNode: Pick<KvNode, "rsm"> = {
-  rsm: <C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A> => node.rsm<C, R, Q, A>(group),
-};
-export const mockClient = { clerk: client.clerk, close: async () => {} } as KvClient;
 export const partOfClient: Pick<KvClient, "clerk" | "close"> = { clerk: client.clerk, close: async () => {} };
 
 export const untyped: Promise<unknown>[] = [node.rsm("sum").query("total"), client.rsm("sum").query("total")];

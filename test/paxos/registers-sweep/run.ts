@@ -149,9 +149,9 @@ class RegisterWorld {
 
   /** At one of its next disk operations, or after a while in which it does none. */
   async #crashInWrite(machine: Machine, power: boolean, random: Random): Promise<void> {
-    const { life } = machine;
+    const { boot } = machine;
     const crash = (): void => {
-      if (machine.life === life) this.#crash(machine, power);
+      if (machine.boot === boot) this.#crash(machine, power);
     };
     machine.disk.endLifeAfter(random.int(1, 6), "killProcess", crash);
     await this.#runtime.clock.sleep(100);

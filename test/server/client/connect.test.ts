@@ -50,10 +50,6 @@ test("connect takes an address, or finds one as the command line does, and names
   await using lost = connect(`127.0.0.1:${node.httpAddress?.port}`, { ...options, connectTimeoutMs: 0 });
   await vi.waitUntil(() => lost.whyNot().includes("this is an HTTP port"), { timeout: 30_000, interval: 5 });
   await expect(lost.clerk.get("k")).rejects.toMatchObject({ code: "UNAVAILABLE" });
-
-  // A subclass may override `whyNot`.
-  lost.whyNot = () => "the program's own reason";
-  await expect(lost.ready({ timeoutMs: 1 })).rejects.toThrow("the program's own reason");
 });
 
 test("with TLS, an address without an id accepts a node's certificate, and no user's", async () => {
@@ -62,7 +58,7 @@ test("with TLS, an address without an id accepts a node's certificate, and no us
   const ofUser = authority.issue("ada");
   const outcomes: unknown[] = [];
   for (const tls of [ofNode, ofUser]) {
-    const node = await (await TestNodes.prepare(1, { tls, timeout: 50 })).start(1);
+    const node = await (await TestNodes.prepare(1, { tls, electionTimeout: 50 })).start(1);
     await using client = connect(`127.0.0.1:${node.address.port}`, { tls: ofUser, runtime: stallFreeRuntime() });
     outcomes.push(await client.ready({ timeoutMs: 30_000 }).catch((error: { code: string }) => error.code));
   }

@@ -8,7 +8,7 @@ import { Link } from "../../../server/client/link.js";
 import { Followers } from "../../../server/protocol/followers.js";
 import { digestOf, makeMembersService, MEMBERS_POLL } from "../../../server/protocol/members.js";
 import { ParkedPolls } from "../../../server/protocol/parked-polls.js";
-import { simulate, socketsOf, startCluster, type SimRuntime } from "../../../sim/index.js";
+import { simulate, socketsOf, startCluster, type SimRuntime } from "../../../sim/internal.js";
 import { ConnectionBudget, connectTo, listen, type ListenOptions } from "../../../transport/index.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { CLUSTER, LogBook } from "../../transport/world.js";

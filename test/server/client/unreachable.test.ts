@@ -21,13 +21,13 @@ test("a timeout lists the nodes that were tried and the last reply of each", asy
   for (const id of [1, 2, 3]) await nodes.stop(id);
   await nodes.start(1);
   await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
-  const heard = nodes.addresses.map(({ id, port }) => ({
+  const lastReplies = nodes.addresses.map(({ id, port }) => ({
     server: `node ${id} (127.0.0.1:${port})`,
     said: id === 1 ? "knows no leader" : `cannot connect: connect ECONNREFUSED 127.0.0.1:${port}`,
   }));
   const error = await errorOf(client.clerk.put("k", "v", { timeoutMs: 500 }));
-  expect(error).toMatchObject({ code: "TIMEOUT", heard });
-  const words = heard.map(({ server, said }) => `${server}: ${said}`).join("; ");
+  expect(error).toMatchObject({ code: "TIMEOUT", lastReplies });
+  const words = lastReplies.map(({ server, said }) => `${server}: ${said}`).join("; ");
   expect((error as Error).message).toBe(`put did not finish within 500 ms. ${words}`);
 });
 
@@ -74,7 +74,7 @@ test("the client of a custom state machine waits for a leader, as the Clerk does
   // Only the leader can read, so the second node's election timeout is long.
   const [result] = await Promise.all([
     node.rsm("none").read(() => "led"),
-    nodes.start(2, { ...machines(), timeout: 30_000 }),
+    nodes.start(2, { ...machines(), electionTimeout: 30_000 }),
   ]);
   expect(result).toBe("led");
 

@@ -52,9 +52,8 @@ describe("settings of a node", () => {
     [{ myid: 2 }, "myid", /the id of one of the nodes \(1, 3\), not 2/],
     [{ myid: "1" }, "myid", /an integer from 0 to 99999, not "1"/],
     [{ myid: 100_000 }, "myid", /an integer from 0 to 99999, not 100000/],
-    [{ timeout: 5 }, "timeout", /an integer number of milliseconds from 20 to 60000, not 5/],
+    [{ electionTimeout: 5 }, "electionTimeout", /an integer number of milliseconds from 20 to 60000, not 5/],
     [{ electionTimeout: 100, heartbeatInterval: 60 }, "heartbeatInterval", /half of the election timeout, 50 ms/],
-    [{ timeout: 100, learningInterval: 60 }, "learningInterval", /half of the election timeout, 50 ms/],
     [{ enableDataPersistence: "no" }, "enableDataPersistence", /true or false, not "no"/],
     [{ enableDataPersistance: true }, "enableDataPersistance", /did you mean enableDataPersistence\?/],
     [{ data_dir: "x" }, "data_dir", /did you mean dataDir\?/],
@@ -83,12 +82,12 @@ describe("settings of a node", () => {
 describe("sources of settings", () => {
   test("flags win over the environment, which wins over the file", () => {
     const sources = {
-      file: { ...good, timeout: 100, maxRaftState: 2000, clusterId: "file" },
-      environment: { KVRAFT_TIMEOUT: "200", KVRAFT_CLUSTER_ID: "env", KVRAFT_GROUPS: "" },
-      flags: { timeout: "300" },
+      file: { ...good, electionTimeout: 100, maxRaftState: 2000, clusterId: "file" },
+      environment: { KVRAFT_ELECTION_TIMEOUT: "200", KVRAFT_CLUSTER_ID: "env", KVRAFT_GROUPS: "" },
+      flags: { electionTimeout: "300" },
     };
     expect(resolveNode(combine(nodeSettings, sources))).toMatchObject({
-      timeout: 300,
+      electionTimeout: 300,
       clusterId: "env",
       maxRaftState: 2000,
       groups: ["kv"],
@@ -119,7 +118,9 @@ describe("sources of settings", () => {
     const message = (sources: Parameters<typeof combine>[1]): string =>
       configErrorOf(() => combine(nodeSettings, sources)).message;
     expect(message({ environment: { KVRAFT_MYID: "one" } })).toMatch(/^KVRAFT_MYID: myid must be an integer/);
-    expect(message({ flags: { timeout: "soon" } })).toMatch(/^--timeout: timeout must be an integer/);
+    expect(message({ flags: { electionTimeout: "soon" } })).toMatch(
+      /^--election-timeout: electionTimeout must be an integer/,
+    );
     expect(message({ environment: { KVRAFT_NODES: "a:1,b" } })).toMatch(
       /^KVRAFT_NODES: nodes\[1\] must be id=host:port or host:port, not "b"/,
     );
@@ -142,7 +143,7 @@ describe("sources of settings", () => {
           {"id": 2, "host": "localhost", "port": 33334},
         ],
         "myid": 1, /* this one */
-        "timeout": 1000, "learningInterval": 200,
+        "electionTimeout": 1000, "heartbeatInterval": 200,
         "dataDir": "./dataDir/", "enableDataPersistence": false,
         "tls": {"caFile": "ca.pem"},
       }`,

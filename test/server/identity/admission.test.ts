@@ -26,7 +26,13 @@ const open = (config: ResolvedNode): Promise<Identity> => Identity.open(config, 
 
 test("a data directory records which node it belongs to", async () => {
   const dataDir = scratch();
-  const one = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir, timeout: 50, maxClusterVersion: 1 };
+  const one = {
+    nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
+    myid: 1,
+    dataDir,
+    electionTimeout: 50,
+    maxClusterVersion: 1,
+  };
   await (await startNode(one)).close();
   const refused = (options: typeof one & { clusterId?: string }, message: RegExp): Promise<void> =>
     expect(startNode(options)).rejects.toMatchObject({

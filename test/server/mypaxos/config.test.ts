@@ -33,25 +33,25 @@ describe("the configuration of MyPaxos", () => {
     expect(settings).toEqual({
       nodes,
       myid: 2,
-      timeout: 1000,
-      learningInterval: 333,
+      electionTimeout: 1000,
+      heartbeatInterval: 333,
       dataDir: join(file, "..", "dataDir"),
       enableDataPersistence: false,
     });
-    expect(resolveNode(settings)).toMatchObject({ learningInterval: 333 });
+    expect(resolveNode(settings)).toMatchObject({ heartbeatInterval: 333 });
   });
 
   test("three files that differ only in myid", () => {
     const text = (myid: number): string => JSON.stringify({ nodes, myid, timeout: 500, learningInterval: 50 });
     const all = [1, 2, 3].map((myid) => fromFile(text(myid), `conf${myid}.json`).resolve());
     expect(all.map((one) => (one as { myid: number }).myid)).toEqual([1, 2, 3]);
-    expect(all[1]).toMatchObject({ nodes, timeout: 500, learningInterval: 50 });
+    expect(all[1]).toMatchObject({ nodes, electionTimeout: 500, heartbeatInterval: 50 });
   });
 
   test("defaults", () => {
     expect(resolvePaxosConfig({ nodes, myid: 1 })).toMatchObject({
-      timeout: 1000,
-      learningInterval: 333,
+      electionTimeout: 1000,
+      heartbeatInterval: 333,
       enableDataPersistence: true,
       dataDir: join(process.cwd(), "dataDir"),
     });
@@ -64,8 +64,8 @@ describe("the configuration of MyPaxos", () => {
     [60_000, 60_000, 20_000],
   ])("timeout %d and learningInterval %d give a heartbeat every %d ms", (timeout, learningInterval, heartbeatMs) => {
     const settings = resolvePaxosConfig({ nodes, myid: 1, timeout, learningInterval });
-    expect(settings.learningInterval).toBe(heartbeatMs);
-    expect(resolveNode(settings).timeout).toBe(timeout);
+    expect(settings.heartbeatInterval).toBe(heartbeatMs);
+    expect(resolveNode(settings).electionTimeout).toBe(timeout);
   });
 
   test.each<[change: object, field: string, message: RegExp]>([

@@ -3,7 +3,7 @@ import { runInNewContext } from "node:vm";
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { KVClerk } from "../../../kvraft/client/facade.js";
+import { CALLS } from "../../../kvraft/client/call-table.js";
 import { DirectoryLockedError } from "../../../runtime/index.js";
 import { connect, openStore } from "../../../server/index.js";
 import { anchorsOf, readText } from "../../harness/documents.js";
@@ -54,7 +54,7 @@ test("the default timeout ends calls that have none of their own, but no wait fo
 
 test("a store has every call of a clerk, and takes a default timeout", async () => {
   await using kv = await openStore({ timeoutMs: 20 });
-  const calls = Object.getOwnPropertyNames(KVClerk.prototype).filter((name) => name !== "constructor");
+  const calls = Object.keys(CALLS);
   expect(Object.keys(kv).sort()).toEqual([...calls, "backup"].sort());
   const stuck = kv.transaction(() => new Promise((resolve) => setTimeout(resolve, 200)));
   await expect(stuck).rejects.toThrow("did not finish within 20 ms");

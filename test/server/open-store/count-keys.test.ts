@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { facadeOf, KVClerk } from "../../../kvraft/client/facade.js";
+import { facadeOf } from "../../../kvraft/client/facade.js";
 import { withDefaultTimeout } from "../../../kvraft/internal.js";
 import { countKeys, openStore } from "../../../server/index.js";
 import { scratch } from "../../harness/process/nodes.js";
@@ -46,9 +46,9 @@ test.each(["a proxy", "a replaced method"])("a count leaves no empty list in the
   expect((await wrapper.list("")).entries).toHaveLength(1);
 });
 
-test("a count scans if the prototype's scan is replaced", async () => {
+test("a count scans if the Clerk's scan is replaced", async () => {
   await using kv = await openStore();
-  using _ = vi.spyOn(KVClerk.prototype, "scan").mockImplementation(async function* () {
+  using _ = vi.spyOn(kv, "scan").mockImplementation(async function* () {
     yield { key: "stub" };
   });
   expect(await countKeys(kv, "")).toBe(1);

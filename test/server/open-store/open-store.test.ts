@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 
-import * as deprecated from "../../../kvraft/deprecated.js";
 import * as kvraft from "../../../kvraft/index.js";
 import { KvraftError } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
@@ -167,9 +166,7 @@ test("sizes take units", () =>
   }));
 
 test("kvraft/server exports every error of the Clerk", () => {
-  const errors = Object.entries(kvraft).filter(
-    ([name, value]) => !(name in deprecated) && Object.prototype.isPrototypeOf.call(KvraftError, value),
-  );
+  const errors = Object.entries(kvraft).filter(([, value]) => Object.prototype.isPrototypeOf.call(KvraftError, value));
   expect(errors.length).toBeGreaterThan(10);
   expect(errors.map(([name]) => name).filter((name) => !(name in server))).toEqual([]);
 });

@@ -72,7 +72,7 @@ describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
         expect(kvOf(cluster, leader.id).lastIndex - lastIndex).toBeLessThanOrEqual(clerks.length + 5);
         expect(await clerks[0]?.get("k19")).toBe("v");
       },
-      { settings: { engine, timeout: 5000 } },
+      { settings: { engine, electionTimeout: 5000 } },
     ));
 
   test("values of 4 MB over 100 Mbit/s cause no election, and each is sent once", () =>

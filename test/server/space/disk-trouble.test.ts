@@ -41,7 +41,7 @@ test("the real disk reports its free space", async () => {
 
 test("closing a node times out with an error if the disk hangs", async () => {
   let hung: Promise<void> | undefined;
-  const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch(), timeout: 50 };
+  const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch(), electionTimeout: 50 };
   const node = await startNode({ ...options, runtime: stallFreeRuntime(), disk: hangingDisk(() => hung) });
   await node.clerk.put("k", "a");
   let release = (): void => {};

@@ -21,7 +21,7 @@ const NOT_PERMITTED = { code: "NOT_PERMITTED" };
 /** Starts three nodes with the default election timeout, the operator "ada" and the ordinary user "web". */
 async function startCluster(settings: Partial<NodeOptions> = {}) {
   const authority = new Authority("ca");
-  const nodes = await TestNodes.prepare(3, { timeout: undefined, ...settings });
+  const nodes = await TestNodes.prepare(3, { electionTimeout: undefined, ...settings });
   await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: authority.issue(String(id)) })));
   const as = (name: string): KvClient => {
     const client = connect({ nodes: nodes.addresses, tls: authority.issue(name), runtime: stallFreeRuntime() });
@@ -77,7 +77,7 @@ test("with TLS, only an operator makes the first change of members, which seals 
 
 test("with TLS, an ordinary user calls an open state machine, and no other group", async () => {
   const authority = new Authority("ca");
-  const nodes = await TestNodes.prepare(1, { timeout: undefined, groupSettings: { open: { isOpen: true } } });
+  const nodes = await TestNodes.prepare(1, { electionTimeout: undefined, groupSettings: { open: { isOpen: true } } });
   const stateMachines = { open: new Sum(), closed: new Sum() };
   const node = await nodes.start(1, { tls: authority.issue("1"), stateMachines });
   const as = (name: string): KvClient => {

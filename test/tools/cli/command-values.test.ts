@@ -79,7 +79,7 @@ test("a put in a transaction takes a ttl with a unit, and its words stay usable 
 });
 
 test("every command ends at --timeout if there is no majority", async () => {
-  const nodes = await TestNodes.start(3, { timeout: 100 });
+  const nodes = await TestNodes.start(3, { electionTimeout: 100 });
   await Promise.all([2, 3].map((id) => nodes.node(id).close({ timeoutMs: 0 })));
   const lines = ["get k", "put k v", "append k v", "del k", "cas k a b", "list", "watch", "transfer 2", "bench"];
   const commands = [...lines.map((line) => line.split(" ")), ["txn", "get k"]];

@@ -2,7 +2,7 @@ import { Command } from "commander";
 import { describe, expect, test } from "vitest";
 
 import { KvraftError } from "../../../runtime/index.js";
-import { isFlag, sourcesOf, withDeprecatedNames } from "../../../runtime/index.js";
+import { isFlag, sourcesOf } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { startNode } from "../../../server/index.js";
 import { NodeMetrics } from "../../../server/monitoring/metrics.js";
@@ -63,7 +63,7 @@ describe("docs/reference", () => {
     const rows = new Map([...flagsByName("command"), ...clients]);
     expect(new Set(rows.keys())).toEqual(new Set(program.commands.map((command) => command.name())));
     // Settings, the flags that all clients share and the flags of the sweep are documented elsewhere.
-    const settings = new Set(sourcesOf(withDeprecatedNames(nodeSettings)).map(({ flag }) => flag));
+    const settings = new Set(sourcesOf(nodeSettings).map(({ flag }) => flag));
     const shared = new Set(["--config", "--group", "--timeout", "--json"]);
     const ownMeanings = new Set(["backup --groups", "restore --etcd-group", "restore --max-memory-bytes"]);
     for (const command of program.commands) {

@@ -46,12 +46,12 @@ describe("units", () => {
     expect(() => resolveNode({ ...base, electionTimeout: "2m" })).toThrow(/20 to 60000, not 120000 ms \(2m\)$/);
   });
 
-  test("code, files, variables and flags take them, also under deprecated names", () => {
-    const inCode: WithUnits<NodeConfig> = { ...base, electionTimeout: "1s", timeout: 1000, maxRaftState: "1MiB" };
+  test("code, files, variables and flags take them", () => {
+    const inCode: WithUnits<NodeConfig> = { ...base, electionTimeout: "1s", maxRaftState: "1MiB" };
     expect(resolveNode(inCode)).toMatchObject({ electionTimeout: 1000, maxRaftState: 1 << 20 });
     const sources = {
       file: { closeTimeout: "2s", maxHistoryBytes: "1KiB" },
-      environment: { KVRAFT_TIMEOUT: "1s\r", KVRAFT_MAX_RAFT_STATE: "-1" },
+      environment: { KVRAFT_ELECTION_TIMEOUT: "1s\r", KVRAFT_MAX_RAFT_STATE: "-1" },
       flags: { maxValueBytes: "1MB" },
     };
     expect(combine(nodeSettings, sources)).toEqual({
@@ -117,7 +117,9 @@ describe("spelling", () => {
       "KVRAFT_SECRET_FILE",
       undefined,
     ]);
-    for (const name of ["KVRAFT_TOKEN", "KVRAFT_CONFIG", "KVRAFT_TIMEOUT", "PATH"]) expect(meant(name)).toEqual([]);
+    for (const name of ["KVRAFT_TOKEN", "KVRAFT_CONFIG", "KVRAFT_ELECTION_TIMEOUT", "PATH"]) {
+      expect(meant(name)).toEqual([]);
+    }
   });
 
   test("a misspelt variable stops a node, a cluster and a client, but those of a Kubernetes Service do not", async () => {

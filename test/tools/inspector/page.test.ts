@@ -2,7 +2,7 @@
 
 import { beforeAll, describe, expect, test } from "vitest";
 
-import { checkRecord } from "../../../sim/index.js";
+import { checkRecord } from "../../../sim/internal.js";
 import { parseOptions } from "../../../tools/demo/options.js";
 import { runDemo } from "../../../tools/demo/run.js";
 import { inspectorHtml } from "../../../tools/inspector/index.js";

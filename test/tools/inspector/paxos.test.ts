@@ -7,7 +7,7 @@ import { chainOf } from "../../../tools/inspector/page/causal.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { eventText } from "../../../tools/inspector/page/event-text.js";
 import { classOf, messageGist, messageParts } from "../../../tools/inspector/page/message-text.js";
-import { EventKind, MESSAGE_KINDS } from "../../../sim/index.js";
+import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { storedSeed } from "../../harness/runner/depth.js";
 

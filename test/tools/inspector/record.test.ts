@@ -7,7 +7,7 @@ import type { StoredState } from "../../../raft/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
 import { EntryKind } from "../../../service/index.js";
 import * as guard from "../../../sim/guard.js";
-import { checkRecord, findIllegal, type HistoryEvent, RecordError, type RunRecord } from "../../../sim/index.js";
+import { checkRecord, findIllegal, type HistoryEvent, RecordError, type RunRecord } from "../../../sim/internal.js";
 import type { KvEntry } from "../../../sim/record/describe.js";
 import { Interner } from "../../../sim/record/interner.js";
 import { StoreReplica } from "../../../sim/record/store-replica.js";

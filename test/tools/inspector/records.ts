@@ -1,6 +1,6 @@
-import { EntryType, makeEntry, type Entry } from "../../../raft/index.js";
+import { EntryType, makeEntry, type Entry } from "../../../raft/internal.js";
 import { encode } from "../../../runtime/index.js";
-import { clientActor, RunRecorder, type KvEntry, type RunRecord, type ServerFigures } from "../../../sim/index.js";
+import { clientActor, RunRecorder, type KvEntry, type RunRecord, type ServerFigures } from "../../../sim/internal.js";
 import { EntryKind } from "../../../service/index.js";
 import type { Edit } from "./bundles.js";
 

@@ -112,14 +112,6 @@ test("Gradescope and GitHub Classroom get their own fields, and no points for a 
       { name: "two", score: 0, max_score: 3, status: "failed", output: "skipped: other names\n" },
     ],
   });
-  expect(JSON.parse(atob(formats.classroomResult(grade).trim()))).toMatchObject({
-    status: "fail",
-    max_score: 5,
-    tests: [
-      { name: "one", status: "pass", score: 2 },
-      { name: "two", status: "fail", score: 0 },
-    ],
-  });
 });
 
 let folder = "";

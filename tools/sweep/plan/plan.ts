@@ -37,8 +37,11 @@ export type EngineName = (typeof ENGINE_NAMES)[number];
 /** Validation is left to the engine, which knows the settings that it supports. */
 const settings: Check<Partial<ReplicaConfig>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, "an object with settings of the engine", value);
-  resolveReplicaConfig(value, field);
-  return value;
+  // The plans that were saved up to release 0.13.0 call `followerBatchMs` `restMs`.
+  const { restMs, ...others } = value as Partial<ReplicaConfig> & { restMs?: number };
+  const config = restMs === undefined ? others : { followerBatchMs: restMs, ...others };
+  resolveReplicaConfig(config, field);
+  return config;
 };
 
 const stateLimits = requiredFields({ valueBytes: integer(1), stateBytes: integer(1), keys: integer(1) });

@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { expect, test, vi } from "vitest";
 
-import { Clerks, makeClerk, type Clerk } from "../../../../kvraft/index.js";
+import { Clerks, makeClerk, type Clerk } from "../../../../kvraft/internal.js";
 import { clerkStory } from "../../../harness/sim/clerk-story.js";
 
 const SELF_CONFLICT = { code: "INVALID_ARGUMENT", message: expect.stringContaining("write through tx instead") };

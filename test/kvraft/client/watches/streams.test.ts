@@ -4,11 +4,11 @@
 
 import { describe, expect, test } from "vitest";
 
-import { type Changes, type Clerk, Clerks, makeClerk, startKVServer } from "../../../../kvraft/index.js";
+import { type Changes, type Clerk, Clerks, makeClerk, startKVServer } from "../../../../kvraft/internal.js";
 import { STREAM_TIMEOUT_MS } from "../../../../kvraft/server/stream-hub.js";
 import { isStreamQuery, REPEATS_SUFFIX, StreamKind } from "../../../../kvraft/stream-protocol.js";
 import { encode } from "../../../../runtime/index.js";
-import { NO_LIMITS } from "../../../../service/index.js";
+import { NO_LIMITS } from "../../../../service/internal.js";
 import { ServiceCluster } from "../../../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT } from "../../../../tools/labs/subjects.js";
 import { clerkStory, type ClerkWorld } from "../../../harness/sim/clerk-story.js";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { NO_LIMITS } from "../../../../service/index.js";
+import { NO_LIMITS } from "../../../../service/internal.js";
 import { clerkStory } from "../../../harness/sim/clerk-story.js";
 import { track } from "../../../harness/waiting.js";
 

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { connect } from "../../../../server/index.js";
-import { socketsOf } from "../../../../sim/index.js";
+import { socketsOf } from "../../../../sim/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { nodeStory } from "../../../harness/sim/node-story.js";
 

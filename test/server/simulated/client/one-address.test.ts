@@ -6,7 +6,7 @@ import { Server } from "../../../../labrpc/index.js";
 import { connect, startNode } from "../../../../server/index.js";
 import { groupServices } from "../../../../server/protocol/group-routes.js";
 import { makeMembersService, type Membership } from "../../../../server/protocol/members.js";
-import { socketsOf } from "../../../../sim/index.js";
+import { socketsOf } from "../../../../sim/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { connectTo, listen } from "../../../../transport/index.js";
 import { withNodes } from "../../../harness/sim/node-story.js";

@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { RemoteError } from "../../../../labrpc/index.js";
 import { Client, startService } from "../../../../service/index.js";
 import { authorize } from "../../../../service/server/refusals.js";
-import { socketsOf } from "../../../../sim/index.js";
+import { socketsOf } from "../../../../sim/internal.js";
 import { ServiceCluster } from "../../../../tools/labs/clusters/service-cluster.js";
 import { connectTo } from "../../../../transport/index.js";
 import { withNodes } from "../../../harness/sim/node-story.js";

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { GROUP_SERVICE } from "../../../../server/group/group.js";
 import { groupEnd } from "../../../../server/protocol/group-routes.js";
 import { Client, type StateMachine } from "../../../../service/index.js";
-import { socketsOf } from "../../../../sim/index.js";
+import { socketsOf } from "../../../../sim/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { connectTo } from "../../../../transport/index.js";
 import { SEED, seedsOf } from "../../../harness/runner/depth.js";

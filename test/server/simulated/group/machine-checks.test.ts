@@ -38,11 +38,12 @@ test("an object is refused in a restart, on another node and in another group", 
 
 test("a start that fails before it applies a command leaves its objects as they were", () =>
   withNodes(async (net) => {
-    const stateMachines = { sum: new Sum() };
-    const fail = () => {
-      throw new Error("no service");
+    const stateMachines = { sum: new Sum(), other: new Sum() };
+    // The node asks for each group's hooks as it starts that group, so "sum" runs already.
+    const watch = (group: string) => {
+      if (group === "other") throw new Error("no hooks");
     };
-    await expect(net.start(1, { stateMachines, services: { sum: fail } })).rejects.toThrow("no service");
+    await expect(net.start(1, { stateMachines, watch })).rejects.toThrow("no hooks");
     await net.start(1, { stateMachines });
   }));
 

@@ -95,7 +95,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         expect(await client.canStop(other)).toMatchObject({ canStop: true });
         await expect(client.canStop(9)).rejects.toMatchObject({ code: "CONFIG" });
       },
-      { settings: { engine, timeout: 1500 } },
+      { settings: { engine, electionTimeout: 1500 } },
     ));
 
   test("after a restart of all nodes none is ready before it has replayed its log", () =>
