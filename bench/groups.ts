@@ -1,5 +1,5 @@
 /**
- * Measures the throughput of a replicated log under the MyPaxos API (`startPaxosNode` and `PaxosClient`), which passes
+ * Measures the throughput of a replicated log under the MyPaxos API (`PaxosNode` and `PaxosClient`), which passes
  * each committed item to a callback, and checks the order. One client with a large send buffer submits the integers
  * from 1 on, and then "end". Each of three nodes counts the integers that arrive out of order. The nodes are separate
  * processes on loopback, and this process is the client. See --help.
@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
-import { PaxosClient, startPaxosNode, type PaxosConfig } from "kvraft/server";
+import { PaxosClient, PaxosNode, type PaxosConfig } from "kvraft/server";
 import { beginBenchmark } from "./lib/command.js";
 import { grouped, percentile } from "./lib/figures.js";
 import { Nodes } from "./lib/nodes.js";
@@ -70,7 +70,7 @@ async function runNode(config: PaxosConfig, engine: EngineName): Promise<void> {
     last = Number(item);
     return items;
   };
-  await startPaxosNode(config, { engine, groups: { [GROUP]: callback } });
+  await new PaxosNode(config, { engine, groups: { [GROUP]: callback } }).start();
   console.log(JSON.stringify({ type: "ready" }));
   process.once("disconnect", () => process.exit(0));
 }

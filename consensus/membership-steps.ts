@@ -10,7 +10,10 @@
 
 import type { FollowerStatus, Member, MemberList } from "./core/index.js";
 
-/** A server that a group should have. */
+/**
+ * A server that a group should have.
+ * @inline
+ */
 export interface DesiredMember extends Member {
   /**
    * Set on a server that was added, or that replaced another, after the cluster was bootstrapped. Such a server may
@@ -20,7 +23,10 @@ export interface DesiredMember extends Member {
   readonly hasJoined?: boolean;
 }
 
-/** The members that a group should have. A higher generation supersedes a lower one. */
+/**
+ * The members that a group should have. A higher generation supersedes a lower one.
+ * @inline
+ */
 export interface DesiredMembers extends MemberList {
   readonly members: readonly DesiredMember[];
 }

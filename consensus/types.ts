@@ -16,7 +16,10 @@ export type ApplyMsg =
    */
   | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 
-/** Delivers each message once, in order. Requesting a message marks the previous one as applied. */
+/**
+ * Delivers each message once, in order. Requesting a message marks the previous one as applied.
+ * @inline
+ */
 export interface ApplyMessages extends AsyncIterable<ApplyMsg> {
   /** Returns the next message if one is ready, without the cost of a promise. */
   poll?(): ApplyMsg | undefined;
@@ -31,7 +34,10 @@ export interface ReplicaStatus extends ServerStatus {
   readonly killed: boolean;
 }
 
-/** How far the applied state of a server is behind its leader. */
+/**
+ * How far the applied state of a server is behind its leader.
+ * @inline
+ */
 export interface Lag {
   /**
    * The lag in milliseconds. For example, 200 means that this server has applied everything that the leader had
@@ -159,6 +165,7 @@ export interface ReplicatedLog {
   [Internal.preferredLeaders]?: readonly number[];
 }
 
+/** @inline */
 type MemberMethod = "members" | "changeMembers" | "setFirstMembers" | "onMembers";
 
 /**

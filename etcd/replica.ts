@@ -19,7 +19,7 @@ import {
   QueryKind,
   Refused,
 } from "../kvraft/internal.js";
-import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
+import type { Branches, EtcdOp, EtcdTxnResult, KVReplica, KvStore, Query, StoreClient } from "../kvraft/internal.js";
 import { endEarly, supports, type Call as ClientCall } from "../service/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
@@ -27,7 +27,7 @@ import type { Int64, ResponseHeader } from "./messages.js";
 import { SlicedReads, type Reader } from "./sliced-reads.js";
 
 export interface ReplicaOptions {
-  readonly server: KVServer;
+  readonly server: KVReplica;
   /** A client of the same group, which tries this node first. */
   readonly client: StoreClient;
   readonly runtime: Runtime;
@@ -70,7 +70,7 @@ interface WriteStart {
 }
 
 export class Replica {
-  readonly server: KVServer;
+  readonly server: KVReplica;
   readonly store: KvStore;
   readonly runtime: Runtime;
   /** Called after the store has applied entries or a snapshot. */

@@ -14,7 +14,7 @@ import {
   SLICE_WORK,
   StepKind,
 } from "../kvraft/internal.js";
-import type { Branches, EtcdTxnResult, KVServer, KvStore } from "../kvraft/internal.js";
+import type { Branches, EtcdTxnResult, KVReplica, KvStore } from "../kvraft/internal.js";
 import { errorOfFailure } from "./errors.js";
 
 /** Maximum large reads in progress. Each may hold the keys that it sorts, and a copy of the history. */
@@ -28,7 +28,7 @@ export interface Reader {
 
 /** The parts of `Replica` that the reads use. */
 interface ReadSource {
-  readonly server: KVServer;
+  readonly server: KVReplica;
   readonly store: KvStore;
   readonly runtime: Runtime;
   whenReadable<T>(read: () => T | Promise<T>): T | Promise<T>;

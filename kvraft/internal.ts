@@ -4,6 +4,20 @@ export * from "./index.js";
 
 // ---- commands, queries and their wire format ------------------------------------------------------------------------
 
+export { OpKind, QueryKind, Refused } from "./commands.js";
+export type {
+  QueryResult,
+  Condition,
+  Query,
+  RangeCondition,
+  ReadResult,
+  Refusal,
+  KeyValue,
+  SimpleOp,
+  TransactionOp,
+  WriteOp,
+  WriteResult,
+} from "./commands.js";
 export { INCREMENT_STEP, JOBS, KEEP_LEASE, ListFlag, LOCKS, OUT_OF_BOUNDS, RANGE } from "./commands.js";
 export { isRefusal, leaseOfPut, touchedByQuery, ttlOfPut } from "./commands.js";
 export type { IncrementStep, LeaderOp, LeaseTtlResult, Touched, TransactionStep } from "./commands.js";
@@ -49,6 +63,7 @@ export { MAX_TTL_MS } from "./values.js";
 // ---- the client -----------------------------------------------------------------------------------------------------
 
 export { sizeOf } from "./client/request-size.js";
+export type { Waiting } from "../service/internal.js";
 export type { MethodCall, CallFacts, Dispatch, Method } from "./client/call-table.js";
 export { remainingOptionsOf, type StoreClient } from "./client/calls.js";
 export { Clerks } from "./client/clerks.js";
@@ -68,15 +83,14 @@ export { fakeTimeGate } from "./client/fake-time-gate.js";
 
 export type { RenewalRecord } from "./server/lease-expiry.js";
 export { withLeases, withOwners, type KvGuard } from "./server/lease-guard.js";
-// index.ts exports `KVServer` only as a type, so the class that subclasses extend needs another name.
-export { KVServer as KVServerBase, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";
+export { KVReplica, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";
 export { DEFAULT_HISTORY_BYTES, maxBytesOf, maxReplyBytesOf, savedHistoryOf } from "./server/server.js";
 export { StoreHost } from "./server/store-host.js";
 export { STREAM_TIMEOUT_MS, StreamHub, withStreams } from "./server/stream-hub.js";
 
 // ---- the store ------------------------------------------------------------------------------------------------------
 
-export type { StoreListener } from "./store/kv-store.js";
+export { KvStore, type StoreListener } from "./store/kv-store.js";
 export { NumberList } from "./store/number-list.js";
 export { PackedMap } from "./store/packed-map.js";
 export type { WriteContext } from "./store/refusals.js";
@@ -112,6 +126,7 @@ export { Dispatcher, type WatchGroup } from "./store/watches/dispatcher.js";
 export { UNBOUNDED, type Range } from "./store/watches/range-tree.js";
 
 // Snapshots.
+export { oldFormat } from "./store/snapshots/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/snapshots/rebase.js";
 export { RestoredState } from "./store/snapshots/restored-state.js";
 export { SnapshotDigest } from "./store/snapshots/snapshot-digest.js";

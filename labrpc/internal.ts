@@ -6,3 +6,4 @@ export { End } from "./call.js";
 export { Refusals } from "./refusals.js";
 export { slowLinkOf, type SlowLink } from "./types.js";
 export { carryOut, checkHint, checkMethod, encodeRequest, serve } from "./serve.js";
+export type { Services } from "./serve.js";

@@ -9,7 +9,10 @@ import type { Caller, Handler, LongPoll } from "./types.js";
 /** An error quotes at most this many characters of a bad method name. */
 const MAX_QUOTED_LENGTH = 100;
 
-/** Looks up the handler of "Service.Method", or returns an error if there is none. `Server` implements it. */
+/**
+ * Looks up the handler of "Service.Method", or returns an error if there is none. `Server` implements it.
+ * @inline
+ */
 export type Services = Pick<Server, "accept">;
 
 /**

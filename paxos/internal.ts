@@ -2,3 +2,14 @@
 
 export { roundOf } from "./core/index.js";
 export * from "./index.js";
+export { type PaxosInput, type PaxosObserver } from "./paxos.js";
+export { proposerOf, votesIn } from "./core/index.js";
+export type {
+  Effect as PaxosEffect,
+  InstanceVote,
+  PaxosState,
+  Reply as PaxosReply,
+  Request as PaxosRequest,
+  Vote,
+} from "./core/index.js";
+export { Acceptor, NO_BALLOT, type AcceptorState } from "./registers/index.js";

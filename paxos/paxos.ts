@@ -4,18 +4,13 @@
 import {
   makeReplicatedLog,
   type Engine,
+  type LogOptions,
   type ReplicatedLog,
   type ReplicaInput,
   type ReplicaObserver,
-  type ReplicaOptions,
 } from "../consensus/index.js";
 import { PaxosCore, WIRE, type PaxosState, type Reply, type Request } from "./core/index.js";
 
-/**
- * The options of `makePaxos`: the server's peers, storage and settings.
- * @interface
- */
-export type PaxosOptions = ReplicaOptions<Request, Reply, PaxosState>;
 /** An input to a Multi-Paxos server's core, as an observer sees it: an event, or a call from the service. */
 export type PaxosInput = ReplicaInput<Request, Reply>;
 /** Observes the inputs and effects of a Multi-Paxos server's core, for tests and tools. */
@@ -49,6 +44,6 @@ const PAXOS: Engine<Request, Reply, PaxosState> = {
  * storage or messages.
  * @throws InvalidArgumentError for invalid settings; InvariantError if the stored state is not an acceptor's.
  */
-export function makePaxos(options: PaxosOptions): ReplicatedLog {
+export function makePaxos(options: LogOptions): ReplicatedLog {
   return makeReplicatedLog(PAXOS, options);
 }

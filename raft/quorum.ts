@@ -4,6 +4,7 @@ import * as Core from "../consensus/index.js";
 import type { VoteResult } from "../consensus/index.js";
 import { argument, hasMethod, withArguments, type Argument } from "../runtime/index.js";
 
+/** @inline */
 type Voters = ReadonlySet<number> | readonly number[];
 
 // These describe the expected arguments to `withArguments`, which reports a wrong one.

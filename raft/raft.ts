@@ -14,19 +14,14 @@
 import {
   makeReplicatedLog,
   type Engine,
+  type LogOptions,
   type ReplicatedLog,
   type ReplicaInput,
   type ReplicaObserver,
-  type ReplicaOptions,
 } from "../consensus/index.js";
 import { replicaArguments, withArguments } from "../runtime/index.js";
 import { RaftCore, WIRE, type RaftState, type Reply, type Request } from "./core/index.js";
 
-/**
- * The options of `makeRaft`: the server's peers, storage and settings.
- * @interface
- */
-export type RaftOptions = ReplicaOptions<Request, Reply, RaftState>;
 /** An input to a Raft server's core, as an observer sees it: an event, or a call from the service. */
 export type RaftInput = ReplicaInput<Request, Reply>;
 /** Observes the inputs and effects of a Raft server's core, for tests and tools. */
@@ -53,7 +48,7 @@ const RAFT: Engine<Request, Reply, RaftState> = {
  * Starts a Raft server from its stored state. It runs until kill().
  * @throws InvalidArgumentError if a setting is invalid; InvariantError if the stored state is inconsistent.
  */
-export function makeRaft(options: RaftOptions): ReplicatedLog {
+export function makeRaft(options: LogOptions): ReplicatedLog {
   const usage = "makeRaft({ peers, me, persister, runtime })";
   // `args` describes the required options, with the endpoints under "peers". `withArguments` reports a wrong one.
   const args = replicaArguments(options, "peers");

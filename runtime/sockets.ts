@@ -51,6 +51,7 @@ export interface Socket {
   once(event: "error", listener: (error: Error & { readonly code?: string }) => void): unknown;
 }
 
+/** A server socket, which accepts connections. */
 export interface Listener {
   /** Connections beyond this number are closed at once, with a "drop" event. */
   maxConnections: number;

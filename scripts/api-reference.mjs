@@ -1,8 +1,9 @@
 // Generates the API reference from the doc comments with TypeDoc: docs/reference/api.md, and one page for each import
-// path in docs/reference/api/. It documents the names in test/repo/exports.txt. One more page
-// defines the types that those names refer to, and that no import path exports.
+// path in docs/reference/api/. It documents the names in test/repo/exports.txt, without their `@internal` members.
 //
-// A type is identified by its declaration, because an internal type may have the name of an exported one.
+// The pages must not name a type that no import path exports. Export such a type, tag it `@inline` so that it is
+// written out in place, or tag the member that uses it `@internal`. A base type needs nothing, because its heir lists
+// its members.
 //
 //   node scripts/api-reference.mjs            writes the pages
 //   node scripts/api-reference.mjs --check    fails if a page is stale
@@ -19,22 +20,32 @@ const SCRATCH = "build/api";
  * others.
  */
 const ORDER = ["labrpc", "raft", "paxos", "service", "kvraft", "shards", "server", "sim", "testing", "index", "labs"];
-const UNEXPORTED = {
-  page: "unexported",
-  path: "Types without an import path",
-  summary: "The other pages refer to these types, which a program cannot import. The members of a class are internal.",
+/** The names with which each page begins, because a program needs them first. */
+const START = {
+  index: "makeClerk startKVServer makeRaft Network simulate",
+  labrpc: "Network Server makeService ClientEnd",
+  raft: "makeRaft RaftOptions ReplicatedLog ApplyMsg Persister",
+  paxos: "makePaxos makePaxosKV PaxosKV startAcceptor",
+  service: "StateMachine Client startService",
+  kvraft: "Clerk Transaction Lock makeClerk startKVServer",
+  shards: "startShardServer ShardController makeShardClerk",
+  sim: "simulate startCluster checkLinearizable HistoryRecorder",
+  testing: "simulateStore SimulatedCluster checkStateMachine",
+  labs: "Raft RaftOptions Persister KVServer Clerk",
+  server: "openStore StoreOptions connect KvClient startNode KvNode",
+  keyv: "KeyvKvraft",
+  unstorage: "kvraftDriver default",
+  "express-session": "sessionStore",
+  "express-rate-limit": "RateLimitStore",
 };
 /** Matches a table of parameters without descriptions, or a return type without one. */
 const BARE_SECTION =
   /^#+ (?:(?:Type )?Parameters\n\n\| (?:Parameter \| Type|Type Parameter) \|\n(?:\|.*\n)+|Returns\n\n.*\n)\n(?=#|\*{3})/gm;
-/**
- * Matches TypeDoc's warnings about an option that a type inherits twice, and about a constant such as a tuple's tag.
- */
-const HARMLESS = /has multiple declarations|^__object\./;
+/** Matches TypeDoc's warning about an option that a type inherits twice. */
+const HARMLESS = /has multiple declarations/;
 
 const OPTIONS = {
-  plugin: ["typedoc-plugin-markdown", "typedoc-plugin-missing-exports"],
-  placeInternalsInOwningModule: true,
+  plugin: ["typedoc-plugin-markdown"],
   tsconfig: `${SCRATCH}/tsconfig.json`,
   out: `${SCRATCH}/pages`,
   logLevel: "Warn",
@@ -45,7 +56,8 @@ const OPTIONS = {
   sortEntryPoints: false,
   // `npm run check` checks the types.
   skipErrorChecking: true,
-  validation: { notExported: true, invalidPath: false },
+  // `checkReferences` reports the types that are not exported.
+  validation: { notExported: false, invalidPath: false },
   disableSources: true,
   excludeExternals: true,
   excludeInternal: true,
@@ -71,13 +83,12 @@ const OPTIONS = {
 // install it.
 const HOOK = `export const resolve = (name, context, next) => next(name === "typescript" ? "@typescript/typescript6" : name, context);`;
 register(`data:text/javascript,${encodeURIComponent(HOOK)}`);
-const { Application, Comment, Converter, ReflectionKind, TSConfigReader } = await import("typedoc");
+const { Application, Comment, Converter, makeRecursiveVisitor, ReflectionGroup, ReflectionKind, TSConfigReader } =
+  await import("typedoc");
 
 const { values: flags } = parseArgs({ options: { check: { type: "boolean" } } });
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 const modules = publishedModules();
-/** The declarations that the entry points export, as TypeDoc's reflections. */
-const exportedDeclarations = new Set();
 const pages = await generate();
 if (flags.check) {
   check();
@@ -116,52 +127,38 @@ async function generate() {
       `/** @module ${page} */\nexport { ${names.join(", ")} } from "../../${entry}";\n`,
     );
   }
-  writeFileSync(`${SCRATCH}/${UNEXPORTED.page}.ts`, `/** @module ${UNEXPORTED.page} */\nexport {};\n`);
   writeFileSync(OPTIONS.tsconfig, JSON.stringify({ extends: "../../tsconfig.json", include: ["*.ts"], exclude: [] }));
 
-  const entryPoints = [...new Set([...ORDER, ...[...modules, UNEXPORTED].map(({ page }) => page)])].map(
+  const entryPoints = [...new Set([...ORDER, ...modules.map(({ page }) => page)])].map(
     (page) => `${SCRATCH}/${page}.ts`,
   );
   const app = await Application.bootstrapWithPlugins({ ...OPTIONS, entryPoints }, [new TSConfigReader()]);
   const warnings = [];
   app.logger.warn = app.logger.validationWarning = (warning) => warnings.push(warning);
-  // A higher priority runs earlier. The plugin for missing exports has 1e9.
-  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => recordExported(project), 2e9);
+  // A higher priority runs earlier.
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => tabulateStoreOptions(project), -999);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => prune(project), -1000);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => linkInherited(project), -1001);
-  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => gatherUnexported(project, app.serializer), -1002);
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => dropUnexportedBases(project), -1002);
   const project = await app.convert();
   if (project === undefined) throw new Error("TypeDoc could not read the sources; see its errors above");
   for (const module of modules) checkDefinitions(module, project.getChildByName([module.page]).children);
+  checkReferences(project);
+  // The note "Implementation of" says nothing that the class's heading lacks, and may name an unexported type.
+  for (const member of Object.values(project.reflections)) member.implementationOf = undefined;
+  for (const { page } of modules) arrange(project.getChildByName([page]));
   app.validate(project);
   const faults = warnings.filter((warning) => !HARMLESS.test(warning));
   if (faults.length > 0) throw new Error(`the reference is incomplete:\n${faults.join("\n")}`);
   await app.generateOutputs(project);
-  return new Map([
-    ["api.md", overview()],
-    ...[...modules, UNEXPORTED].map((module) => [`api/${module.page}.md`, pageOf(module)]),
-  ]);
+  return new Map([["api.md", overview()], ...modules.map((module) => [`api/${module.page}.md`, pageOf(module)])]);
 }
 
-function recordExported(project) {
-  for (const module of project.children) {
-    for (const declaration of module.children ?? []) exportedDeclarations.add(declaration);
-  }
-}
-
-function isPublished(declaration) {
-  return exportedDeclarations.has(declaration);
-}
-
-/** Throws unless a page defines all that its path exports, once, and nothing else. */
+/** Throws unless a page defines all that its path exports, once. */
 function checkDefinitions({ path, names }, definitions) {
   const seen = new Set();
   for (const definition of definitions) {
     const { name } = definition;
-    if (!isPublished(definition) || !names.includes(name)) {
-      throw new Error(`the page of ${path} defines an internal ${name}; gatherUnexported must move or remove it`);
-    }
     // A constant and a type may share a name.
     const isValue = (definition.getTargetReflectionDeep?.() ?? definition).kindOf(ReflectionKind.SomeValue);
     const meaning = `the ${isValue ? "value" : "type"} ${name}`;
@@ -181,9 +178,7 @@ function checkDefinitions({ path, names }, definitions) {
 function tabulateStoreOptions(project) {
   const rows = read(`${REFERENCE}/configuration.md`).matchAll(/^\| `(\w+)` +\| `--[^|]+\|[^|]+\| ([^|]+?) +\|/gm);
   const defaults = new Map(Array.from(rows, ([, name, value]) => [name, value]));
-  const type = project
-    .getChildByName(["server"])
-    .children.find((each) => each.name === "StoreOptions" && isPublished(each));
+  const type = project.getChildByName(["server", "StoreOptions"]);
   type.extendedTypes = undefined;
   for (const { name, comment } of type.children.filter(isSetting)) {
     if (Comment.combineDisplayParts(comment.summary).includes("Default:")) continue;
@@ -203,43 +198,55 @@ function prune(project) {
   }
 }
 
-/**
- * The plugin has added every type that is referred to. This moves those that the published names need to their own
- * page, and removes the others. A class loses its members, which would otherwise lead through all of the source.
- */
-function gatherUnexported(project, serializer) {
-  const unexported = new Set();
-  const pending = [];
-  for (const { page } of modules) {
-    for (const type of project.getChildByName([page]).children) {
-      if (isPublished(type)) {
-        pending.push(type);
-      } else {
-        unexported.add(type);
-      }
-    }
-  }
-  const page = project.getChildByName([UNEXPORTED.page]);
-  serializer.project = project;
-  for (const type of pending) {
-    for (const [, id] of JSON.stringify(serializer.toObject(type)).matchAll(/"target":(\d+)/g)) {
-      const needed = project.getReflectionById(Number(id));
-      // The plugin also adds the accessors that a published class inherits.
-      if (needed?.kindOf(ReflectionKind.Accessor) || !unexported.delete(needed)) continue;
-      if (needed.kindOf(ReflectionKind.Class)) hideMembers(needed);
-      needed.parent.removeChild(needed);
-      needed.parent = page;
-      page.addChild(needed);
-      pending.push(needed);
-    }
-  }
-  for (const type of unexported) project.removeReflection(type);
+/** Returns the names of kvraft's own types within `type` that no import path exports. */
+function unexportedIn(type) {
+  const names = [];
+  const reference = ({ name, package: from, reflection, refersToTypeParameter }) => {
+    if (from === "kvraft" && reflection === undefined && !refersToTypeParameter) names.push(name);
+  };
+  type?.visit(makeRecursiveVisitor({ reference }));
+  return names;
 }
 
-function hideMembers(type) {
-  for (const member of [...(type.children ?? [])]) type.project.removeReflection(member);
-  type.extendedTypes = undefined;
-  type.implementedTypes = undefined;
+/**
+ * A type lists the members that it inherits from a base that is not exported, so the base's name would be of no use.
+ */
+function dropUnexportedBases(project) {
+  const isExported = (base) => unexportedIn(base).length === 0;
+  for (const type of project.getReflectionsByKind(ReflectionKind.ClassOrInterface)) {
+    type.extendedTypes &&= type.extendedTypes.filter(isExported);
+    type.implementedTypes &&= type.implementedTypes.filter(isExported);
+  }
+}
+
+/** Throws if a page would name a type that is not exported. */
+function checkReferences(project) {
+  const faults = [];
+  for (const reflection of project.getReflectionsByKind(ReflectionKind.All)) {
+    for (const name of [reflection.type, reflection.default].flatMap(unexportedIn)) {
+      faults.push(`${reflection.getFullName()} refers to ${name}`);
+    }
+  }
+  if (faults.length === 0) return;
+  throw new Error(`export these types, or tag them @inline, or their users @internal:\n${faults.join("\n")}`);
+}
+
+/** Orders a page's sections: what a program needs first, the functions, the classes and types, and then the errors. */
+function arrange(module) {
+  const first = START[module.name].split(" ").map((name) => {
+    const definition = module.children.find((each) => each.name === name);
+    if (definition === undefined) throw new Error(`START names ${name}, which the page ${module.name} lacks`);
+    return definition;
+  });
+  const errors = module.children.filter((each) => each.kindOf(ReflectionKind.Class) && each.name.endsWith("Error"));
+  const others = module.groups.map(({ title, children }) => [
+    title,
+    children.filter((each) => !first.includes(each) && !errors.includes(each)),
+  ]);
+  const functionsFirst = others.toSorted(([a], [b]) => Number(b === "Functions") - Number(a === "Functions"));
+  module.groups = [["Start here", first], ...functionsFirst, ["Errors", errors]]
+    .filter(([, children]) => children.length > 0)
+    .map(([title, children]) => Object.assign(new ReflectionGroup(title, module), { children }));
 }
 
 /**
@@ -249,11 +256,11 @@ function hideMembers(type) {
 function linkInherited(project) {
   const firstHeirs = new Map();
   const repeated = [];
-  for (const type of project.getReflectionsByKind(ReflectionKind.ClassOrInterface).filter(isPublished)) {
+  for (const type of project.getReflectionsByKind(ReflectionKind.ClassOrInterface)) {
     const inherited = (type.children ?? []).filter((member) => member.flags.isInherited);
     for (const base of type.extendedTypes ?? []) {
       const published = publishedBaseOf(base);
-      const declaration = base.reflection ?? base.name;
+      const declaration = base.symbolId?.getStableKey() ?? base.name;
       if (published !== undefined) {
         repeated.push(...inherited.filter((member) => isDescribedBy(published, member)));
       } else if (firstHeirs.has(declaration)) {
@@ -275,7 +282,7 @@ function isDescribedBy(base, member) {
 /** Returns the documented type that a base names, also through `Omit`, `Pick` and `Partial`. */
 function publishedBaseOf(base) {
   if (["Omit", "Pick", "Partial"].includes(base.name)) return publishedBaseOf(base.typeArguments[0]);
-  return base.reflection !== undefined && isPublished(base.reflection) ? base.reflection : undefined;
+  return base.reflection;
 }
 
 /**
@@ -308,10 +315,10 @@ function overview() {
     [
       "<!-- Generated by scripts/api-reference.mjs. Edit the doc comments instead. -->",
       "# API reference",
-      "Each import path has one page. To use the store from a program, start with [`connect`](api/server.md#connect) and " +
+      "Each import path has one page. To use the store from a program, start with [`openStore`](api/server.md#openstore) or " +
+        "[`connect`](api/server.md#connect), and then " +
         "[`Clerk`](api/kvraft.md#clerk).",
-      "A type lists only its own members. For those that it inherits, follow the link under _Extends_. " +
-        `[${UNEXPORTED.path}](api/${UNEXPORTED.page}.md) have a page of their own.`,
+      "A type lists only its own members. For those that it inherits, follow the link under _Extends_.",
       ["| import path | contents |", "| --- | --- |", ...rows].join("\n"),
     ].join("\n\n") + "\n"
   );
@@ -332,7 +339,7 @@ function pageOf({ path, page, summary }) {
  * A doc comment links to a page of the manual by its file name. Returns the path to that page from the generated pages.
  */
 function linkTo(target) {
-  if ([...modules, UNEXPORTED].some(({ page }) => target === `${page}.md`)) return target;
+  if (modules.some(({ page }) => target === `${page}.md`)) return target;
   const name = posix.basename(target);
   const folder = [REFERENCE, "docs/use", "docs/operate", "docs/learn"].find((candidate) =>
     existsSync(`${candidate}/${name}`),

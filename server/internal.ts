@@ -4,3 +4,7 @@ export * from "./index.js";
 export { CLIENT_OPTIONS } from "./client/options.js";
 export { withConfigErrors } from "./config/error.js";
 export { STORE_OPTIONS } from "./open-store.js";
+export { inspect } from "./group/inspect.js";
+export type { GroupWatcher } from "./group/observer.js";
+export type { StopVerdict } from "./monitoring/readiness.js";
+export { formatInspection, type Inspection } from "../storage/index.js";

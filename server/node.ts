@@ -51,7 +51,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   readonly members: ClusterMembers;
   readonly #parts: Assembly;
 
-  /** Use `startNode`. */
+  /** @internal Use `startNode`. */
   constructor(config: ResolvedNode, options: NodeOptions) {
     super();
     this.id = config.myid;

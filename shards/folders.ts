@@ -29,7 +29,10 @@ export function isWithinFolder(prefix: string): boolean {
   return prefix.includes("/", startOf(prefix));
 }
 
-/** Returns the shard of a folder among `count` shards. */
+/**
+ * Returns the shard of a folder among `count` shards.
+ * @inline
+ */
 export type ShardOf = (folder: string, count: number) => number;
 
 /**

@@ -22,9 +22,11 @@ export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type Sha
 export { describeMapWrite, describeStep, mapWriteOf } from "./server/describe.js";
 export { GroupStore } from "./server/group-store.js";
 export { highestNumberIn, outlineOf, SavedStore, type NewStore, type SavedGroup } from "./server/rebase.js";
-export { ShardServer as NodeShardServer } from "./server/server.js";
+export { NodeShardServer } from "./server/server.js";
 export { countedBy, sizesOf, type ShardSizes } from "./sizes.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
 export { EnrollAt, ExportQueryAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";
 export { RepairKind, type RepairCommand } from "./protocol.js";
+export { type ShardOf } from "./folders.js";
+export type { Leftover, Placement } from "./map.js";

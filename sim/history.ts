@@ -235,7 +235,10 @@ export function validateEvent(event: unknown, where: string): asserts event is H
 /** Identifies an operation in flight. Pass it to `ok`, `fail` or `info` of the recorder that returned it. */
 export type HistoryToken = HistoryEvent & { readonly type: "invoke" };
 
-/** A further listener for the recorded operations, such as a RunRecorder. */
+/**
+ * A further listener for the recorded operations, such as a RunRecorder.
+ * @inline
+ */
 interface OperationLog {
   /**
    * Logs an invocation, and returns the number to pass to `return`. A log numbers servers from 0 up and clients from -1

@@ -28,3 +28,17 @@ export { actorOf } from "./record/messages.js";
 export { PROGRAM_EVENTS, RoleCode } from "./record/format.js";
 export { HistoryStepAt } from "./history.js";
 export { SIGNALS } from "./globals/signals.js";
+export type { SimReport } from "./simulate.js";
+export type { Pace } from "./scheduler.js";
+export { type CheckedOperation } from "./checker/index.js";
+export { clientName, serverName, type ProcessorSpeed } from "./cluster/index.js";
+export {
+  Pipe,
+  type Computer,
+  type Diversion,
+  type Leg,
+  type NetLoss,
+  type NetMessage,
+  type NetObserver,
+} from "./net/index.js";
+export { InspectorMissingError, RecordError } from "./record/index.js";

@@ -20,7 +20,10 @@ import { installGuard, uninstallGuard, type GuardedRun } from "./guard.js";
 import type { SimEvent } from "./heap.js";
 import type { Trace } from "./trace.js";
 
-/** Pauses a simulation at regular intervals, so that the caller can display or abort it. */
+/**
+ * Pauses a simulation at regular intervals, so that the caller can display or abort it.
+ * @inline
+ */
 export interface Pace {
   /** Milliseconds of virtual time between two pauses. */
   everyMs: number;

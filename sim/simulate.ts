@@ -38,7 +38,10 @@ export interface SimRuntime extends Runtime {
   note(value: number): void;
 }
 
-/** The statistics of a finished simulation. */
+/**
+ * The statistics of a finished simulation.
+ * @inline
+ */
 export interface SimReport {
   readonly traceHash: string;
   readonly events: number;

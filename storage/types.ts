@@ -10,9 +10,13 @@ import { Internal, type SnapshotBlob } from "../runtime/index.js";
 
 /** A stored entry, hard state or snapshot metadata: a tuple of plain data (see `encode`) that is opaque to storage. */
 export type Row = readonly Field[];
+/** @inline */
 export type Field = null | boolean | number | string | Uint8Array | Row;
 
-/** An entry that is converted to a `Row` only on demand, because most entries are written once and never read back. */
+/**
+ * An entry that is converted to a `Row` only on demand, because most entries are written once and never read back.
+ * @inline
+ */
 export interface Packed {
   toRow(): Row;
   /** Equals `sizeOf(this.toRow())`, without building the row. */
@@ -21,7 +25,10 @@ export interface Packed {
 
 export const fieldsOf = (row: Row | Packed): Row => ("toRow" in row ? row.toRow() : row);
 
-/** A snapshot that replaces all entries up to `index`. */
+/**
+ * A snapshot that replaces all entries up to `index`.
+ * @inline
+ */
 export interface StoredSnapshot {
   readonly index: number;
   /** The metadata about the snapshot, such as its last term, which the engine needs before it reads the data. */

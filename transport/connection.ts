@@ -12,7 +12,10 @@ import { FrameKind, KIND_AND_ID_BYTES } from "./framing/frames.js";
 import type { Welcome } from "./handshake.js";
 import { NamedDial } from "./dns/named-dial.js";
 
-/** "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt. */
+/**
+ * "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt.
+ * @inline
+ */
 export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "closed";
 
 /** Matches the error codes of a DNS lookup that has failed. */

@@ -38,6 +38,7 @@ const NONCE_BYTES = 32;
 const MAX_NAME_LENGTH = 256;
 const MAX_QUOTED_LENGTH = 60;
 
+/** @inline */
 export type Role = "peer" | "client";
 /**
  * The role in the hello of a node that forwards a client's requests. It is a role of its own so that release 0.1.0

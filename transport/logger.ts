@@ -4,6 +4,7 @@
 import { getOrMake, type Clock, type TimerHandle } from "../runtime/index.js";
 import { clip, MAX_QUOTED_LENGTH } from "./text.js";
 
+/** @inline */
 type LogMethod = (details: object, message: string) => void;
 
 /**

@@ -69,7 +69,7 @@ export interface ListenOptions extends EndpointOptions {
    * another node forwards.
    */
   onLogin?: ((caller: Caller) => void) | undefined;
-  /** The cluster's users. By default, all clients are the same user. */
+  /** @internal The cluster's users. By default, all clients are the same user. */
   users?: Users | undefined;
   /** Allows binding to a non-loopback address without `tls` or `secret`. */
   allowUnauthenticated?: boolean;
@@ -90,6 +90,7 @@ export interface ListenOptions extends EndpointOptions {
   connectionBudget?: ConnectionBudget | undefined;
 }
 
+/** @inline */
 export interface ConnectionInfo {
   readonly role: Role;
   /** The caller's node id or user name, or "" for an anonymous client. */

@@ -40,7 +40,7 @@ export interface EndpointOptions {
   limits?: Partial<TransportLimits> | undefined;
   /** Receives connection events. By default nothing is logged. */
   logger?: Logger | undefined;
-  /** The memory budget for connection buffers, which endpoints can share. By default each has its own. */
+  /** @internal The memory budget for connection buffers, which endpoints can share. By default each has its own. */
   memory?: Memory | undefined;
   /** Whether to coalesce the frames of one tick into one write. Default true; false costs a system call per message. */
   coalesce?: boolean;

@@ -1,7 +1,7 @@
 // The cluster on which the benchmark `engines` compares the two consensus engines, Raft and Paxos.
 
 import { makeClerk, startKVServer, type Clerk, type KVServer, type MakeLog } from "../../kvraft/index.js";
-import { startCluster, type Cluster, type NetMessage, type SimRuntime } from "../../sim/index.js";
+import { startCluster, type Cluster, type NetMessage, type SimRuntime } from "../../sim/internal.js";
 import { openStorage } from "../../storage/index.js";
 
 export interface Traffic {

@@ -3,9 +3,9 @@
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 
-import { OpKind, type WriteOp } from "../../kvraft/index.js";
+import { OpKind, type WriteOp } from "../../kvraft/internal.js";
 import { encode } from "../../runtime/index.js";
-import { EntryKind, type Entry } from "../../service/index.js";
+import { EntryKind, type Entry } from "../../service/internal.js";
 import { NO_CHANGE, openStorage, type Row } from "../../storage/index.js";
 import type { Nodes } from "./nodes.js";
 

@@ -13,12 +13,14 @@ import type { Members } from "./members.js";
 
 /** The kinds of log entry. A command's bytes are opaque to the engine, and only the service interprets them. */
 export const EntryType = { command: 0, noop: 1, members: 2 } as const;
+/** @inline */
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
 /**
  * A log entry (Raft §5.3), or the value of a Paxos instance. It does not store its index. Entries are immutable and
  * shared. They inherit two members for storage from `Packed`: `toRow()` returns the array that is stored, and `size` is
  * the encoded size of that array.
+ * @inline
  */
 export interface Entry extends Packed {
   readonly term: number;
@@ -37,7 +39,10 @@ function toRow(this: Entry): Row {
   return [this.term, this.type, this.data];
 }
 
-/** Raft figure 13: the state of the service after entry `index`. */
+/**
+ * Raft figure 13: the state of the service after entry `index`.
+ * @inline
+ */
 export interface Snapshot {
   readonly index: number;
   readonly term: number;

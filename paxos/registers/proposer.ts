@@ -50,6 +50,7 @@ export interface Outcome {
  *
  * - Null: the value is the caller's and is new. This proposer's ballot becomes its author.
  * - A ballot: the value is another proposer's, whose unfinished write the call completes.
+ * @inline
  */
 interface Own {
   readonly value: unknown;

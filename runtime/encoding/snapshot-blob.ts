@@ -37,6 +37,7 @@ export class SnapshotBlob {
     this.#chunks = chunks;
   }
 
+  /** @internal */
   static inFile(file: BlobFile, length: number): SnapshotBlob {
     const blob = new SnapshotBlob(null, length);
     blob.movedTo(file);
@@ -93,7 +94,9 @@ export class SnapshotBlob {
     return (this.#file as BlobFile).read(offset, Math.min(length, this.length - offset));
   }
 
-  /** Storage calls this once `file` holds the bytes. It drops them from memory if `release` has been called. */
+  /**
+   * @internal Storage calls this once `file` holds the bytes. It drops them from memory if `release` has been called.
+   */
   movedTo(file: BlobFile): void {
     this.#file = file;
     if (this.#isReleased) this.#chunks = null;

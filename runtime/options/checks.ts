@@ -18,6 +18,7 @@ export interface Check<T> {
 }
 
 export type Checks = Readonly<Record<string, Check<unknown>>>;
+/** @inline */
 export type Checked<C extends Checks> = { -readonly [N in keyof C]: ReturnType<C[N]> };
 
 /** Parses and validates a command-line or environment string. @throws InvalidArgumentError */

@@ -3,7 +3,7 @@
 // The "front" is that module's server.
 
 import type { Front, HostMember } from "../../etcd/index.js";
-import type { KVServer } from "../../kvraft/internal.js";
+import type { KVReplica } from "../../kvraft/internal.js";
 import { UnsafeBindError, type Memory } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
@@ -82,7 +82,7 @@ export async function loadEtcdPort(
     };
 
     // 2. Collect what the front needs from the node.
-    const server = group.kv as KVServer;
+    const server = group.kv as KVReplica;
     const metrics = parts.metrics ?? parts.makeMetrics();
     const auth = authHostOf(parts);
     const options = {

@@ -74,6 +74,7 @@ interface UsersReply extends UserTable {
   readonly status: NodeStatus;
 }
 
+/** @inline */
 interface Limit {
   readonly timeoutMs?: number;
 }
@@ -111,6 +112,7 @@ const PROPAGATION_TIMEOUT_MS = 1000;
 export class ClusterUsers {
   readonly #cluster: Cluster;
 
+  /** @internal */
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }

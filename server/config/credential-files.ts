@@ -22,7 +22,10 @@ export const CREDENTIAL_SETTINGS = [
   "etcdTls",
 ] as const;
 
-/** The settings that name the secrets and certificates of a node. */
+/**
+ * The settings that name the secrets and certificates of a node.
+ * @interface
+ */
 export type CredentialSettings = Pick<NodeConfig, (typeof CREDENTIAL_SETTINGS)[number]>;
 
 /** Picks the credentials from some settings. Paths become absolute, because the program may change its directory. */

@@ -3,7 +3,7 @@
 //
 // A node that is short of disk space, or has no etcd port, puts at most 16 MiB of history into its snapshots.
 
-import type { KVServer, Retention } from "../../kvraft/internal.js";
+import type { KVReplica, Retention } from "../../kvraft/internal.js";
 import { Internal, type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
@@ -42,7 +42,7 @@ function evictionWarning(group: string, clock: Clock, logger: Logger): Retention
 }
 
 /** Returns how many bytes of history the next snapshot may hold: all, the part within the cluster's limit, or none. */
-export function savedHistoryBytes(server: KVServer, space: GroupSpaceGate): number {
+export function savedHistoryBytes(server: KVReplica, space: GroupSpaceGate): number {
   const { historyBytes, limits } = server.status();
   const isLasting = server.store[Internal.hooks].retention?.lastsUntilCompacted === true;
   // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory. So a history that lasts

@@ -1,7 +1,7 @@
 // Builds the parts of a `GroupStatus` (../protocol/status.ts) from a group's log, disk, store and shards.
 // `Group.status` combines them.
 
-import { maxBytesOf, type KVServer, type KVServerStatus } from "../../kvraft/internal.js";
+import { maxBytesOf, type KVReplica, type KVServerStatus } from "../../kvraft/internal.js";
 import { Internal } from "../../runtime/index.js";
 import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
@@ -10,7 +10,7 @@ import type { GroupStatus, ShardingStatus, StoreStatus } from "../protocol/statu
 
 /** Returns the fields of a group's status that come from its replicated log. */
 export function replicaStatus(
-  service: Pick<KVServer, "raft" | "isCaughtUp" | "versions">,
+  service: Pick<KVReplica, "raft" | "isCaughtUp" | "versions">,
 ): Omit<GroupStatus, "kind" | "failure" | "snapshotBytes" | "disk" | "store" | "answered"> {
   const raft = service.raft.status();
   return {

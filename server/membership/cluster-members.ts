@@ -112,6 +112,7 @@ export class ClusterMembers {
   /** The goal of each change that was returned, so that `follow` can wait for it later. */
   readonly #goals = new WeakMap<MemberChange, Goal>();
 
+  /** @internal */
   constructor(cluster: MemberAccess) {
     this.#cluster = cluster;
   }

@@ -38,6 +38,7 @@ export const REFUSALS = [
 export class MemberChangeError extends KvraftError {
   static override kvraftName = "MemberChangeError";
 
+  /** @internal */
   // eslint-disable-next-line no-useless-constructor -- it narrows the code
   constructor(code: (typeof REFUSALS)[number], message: string) {
     super(code, message);

@@ -16,7 +16,10 @@ import { problemLines } from "./verdict.js";
 export const CATCH_UP_TIMEOUT_MS = 1000;
 const POLL_INTERVAL_MS = 50;
 
-/** Whether a node can be stopped without making a group unavailable, and if not, why. */
+/**
+ * Whether a node can be stopped without making a group unavailable, and if not, why.
+ * @inline
+ */
 export interface StopVerdict {
   /** Whether every group keeps a caught-up majority without the node. */
   readonly canStop: boolean;

@@ -193,8 +193,3 @@ function checkCallback(id: number, callback: unknown): void {
     );
   }
 }
-
-/** Creates a node and starts it. @throws the errors of the `PaxosNode` constructor and of `start`. */
-export function startPaxosNode(config: string | PaxosConfig, options: PaxosNodeOptions): Promise<PaxosNode> {
-  return new PaxosNode(config, options).start();
-}

@@ -15,7 +15,10 @@ import type { StoreStatus } from "./store-status.js";
 
 export { fullness, NEARLY_FULL, type StoreStatus } from "./store-status.js";
 
-/** The client operations that a node has served since it started. */
+/**
+ * The client operations that a node has served since it started.
+ * @inline
+ */
 export interface Answered {
   readonly operations: number;
   /**
@@ -167,6 +170,7 @@ export interface EtcdStatus {
 /**
  * "freeing" means that the node is short of space and replaces its logs with snapshots, and "full" that this was not
  * enough.
+ * @inline
  */
 export type DiskSpace = "ok" | "freeing" | "full";
 

@@ -2,7 +2,7 @@
 // revokes the leases that have run out, and then serves the other processes (the guests) on a local socket.
 // participant.ts calls `becomeOwner` once it holds the directory's lock.
 
-import { maxBytesOf, type KVServer } from "../../kvraft/internal.js";
+import { maxBytesOf, type KVReplica } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
 import { roundOf } from "../../paxos/internal.js";
 import { ignoreExpected, Internal, poll, type DiskLock } from "../../runtime/index.js";
@@ -130,7 +130,7 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
  */
 async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, signal: AbortSignal): Promise<void> {
   const { directory, runtime, isCommand } = sharing;
-  const server = group.kv as KVServer;
+  const server = group.kv as KVReplica;
   server[Internal.recordRenewals](ledger);
   // A `kvraft` command owns the store only briefly, so it must not replace the application's size limits with its own.
   if (isCommand) keepLimits(server);
@@ -162,7 +162,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
  * A leader normally writes its own size limits into the log. This makes it adopt those that are in the log already. A
  * `valueBytes` of Infinity means that the log has none yet, and the leader's own limits then apply.
  */
-function keepLimits(server: KVServer): void {
+function keepLimits(server: KVReplica): void {
   const { proposer } = server[HANDLERS];
   const defaults = proposer.limits;
   // The limits are read once, because this leader raises those in the log whenever it uses the reserve.
@@ -174,7 +174,7 @@ function keepLimits(server: KVServer): void {
  * Whether the store has nearly reached a limit that an owner with a larger heap would raise. It uses this process's
  * limits, because those in the log may still be the previous owner's. `given` has `DEFAULT_LIMIT` for an unset option.
  */
-function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
+function needsLargerHeap(server: KVReplica, given: Sharing["limits"]): boolean {
   // A size limit that the application has set does not depend on the heap.
   if (given["maxStateBytes"] !== DEFAULT_LIMIT) return false;
 
@@ -188,7 +188,7 @@ function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
 }
 
 function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => void): Server {
-  const server = node.groupOf(DEFAULT_GROUP).kv as KVServer;
+  const server = node.groupOf(DEFAULT_GROUP).kv as KVReplica;
   const services = new Server();
   services.addService(node.backups.service);
   services.addService(

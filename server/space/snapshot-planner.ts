@@ -10,7 +10,7 @@
 //
 // A snapshot is normally throttled, so that it leaves time for requests. A plan may "hurry", which lifts the throttle.
 
-import { remainingOptionsOf, type KVServer } from "../../kvraft/internal.js";
+import { remainingOptionsOf, type KVReplica } from "../../kvraft/internal.js";
 import { ignoreExpected, Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -41,7 +41,7 @@ const CLOSED_TOO_EARLY =
 
 export interface PlannerOptions {
   readonly group: Group;
-  readonly kv: KVServer;
+  readonly kv: KVReplica;
   /** Measures and compacts the group's files. It is undefined if the group keeps its snapshot and log in memory. */
   readonly files: GroupSpace | undefined;
   readonly keeper: SpaceKeeper;
@@ -347,7 +347,7 @@ export class SnapshotPlanner {
 }
 
 /** Does one slice of a store's garbage collection. Returns whether the collection is finished. */
-function collectSlice(kv: KVServer): boolean {
+function collectSlice(kv: KVReplica): boolean {
   if (!kv.isReadable) return false;
   const hasMoreWork = kv.store.work();
   return !hasMoreWork;

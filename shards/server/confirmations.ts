@@ -17,7 +17,7 @@
 import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import type { KVServerBase, KvStore, WriteOp } from "../../kvraft/internal.js";
+import type { KVReplica, KvStore, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, RepairKind, type RepairCommand } from "../protocol.js";
 import type { Exports } from "./exports.js";
 import { MoveDigest, type Stage } from "./move-digest.js";
@@ -34,7 +34,7 @@ const ANNOUNCE_COMMITS_MS = 5000;
 const RETRY_MS = 50;
 
 export interface ConfirmationOptions {
-  readonly replica: KVServerBase;
+  readonly replica: KVReplica;
   readonly exports: Exports;
   readonly peers: Peers;
   readonly runtime: Runtime;

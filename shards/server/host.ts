@@ -13,7 +13,7 @@ import { ASK_AGAIN, supports, type Denial, type Host, type Permit } from "../../
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
 import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type {
-  KVServerBase,
+  KVReplica,
   KVServerOptions,
   KvStore,
   Query,
@@ -96,7 +96,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    * Makes this replica check moving shards against its peers (confirmations.ts), and recall (invalidate) the reads that
    * a diverged replica has served (recaller.ts). Returns the RPC service that its peers call for both.
    */
-  servePeers(replica: KVServerBase, peers: Peers): Service {
+  servePeers(replica: KVReplica, peers: Peers): Service {
     const { runtime } = this.#options;
     const common = { replica, peers, propose: (command: unknown) => this.#plain.context.propose(command as never) };
     const confirmations = new Confirmations({ ...common, exports: this.#exports, runtime });

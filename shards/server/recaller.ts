@@ -20,14 +20,14 @@
 import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
-import type { KVServerBase } from "../../kvraft/internal.js";
+import type { KVReplica } from "../../kvraft/internal.js";
 import { RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
 import { REPAIR_SERVICE, type Peers } from "./peers.js";
 
 const RETRY_MS = 100;
 
 export interface RecallerOptions {
-  readonly replica: KVServerBase;
+  readonly replica: KVReplica;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly propose: (command: RepairCommand) => Promise<unknown>;

@@ -4,8 +4,8 @@
 import { checkOptions, ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { HANDLERS, SINCE } from "../../service/internal.js";
-import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
-import type { KVServerOptions, KVServerStatus, WriteOp } from "../../kvraft/internal.js";
+import { KV_SERVER_OPTIONS, KVReplica, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
+import type { KVServer, KVServerOptions, KVServerStatus, WriteOp } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
 import { isShardCommand, isShardQuery, MAP_SHARD, RoutedAt, ShardKind } from "../protocol.js";
 import type { GroupReport, ShardReport } from "../protocol.js";
@@ -18,10 +18,10 @@ import type { Peers } from "./peers.js";
 import type { Slot } from "./slot.js";
 
 /** The options of `startShardServer`. */
-export type ShardServerOptions = KVServerOptions & {
+export interface ShardServerOptions extends KVServerOptions {
   /** Chooses the shard of a folder. All servers and clients of a store must use the same function. Default: FNV-1a. */
   readonly shardOf?: ShardOf | undefined;
-};
+}
 
 /** Moves that follow each other within this time share a snapshot. */
 const SNAPSHOT_DELAY_MS = 250;
@@ -29,7 +29,13 @@ const SNAPSHOT_DELAY_MS = 250;
 const SNAPSHOT_FRACTION = 1 / 2;
 
 /** One server of a group of a sharded store. Register `raft.service` and `service` on the same labrpc Server. */
-export class ShardServer extends KVServerBase {
+export interface ShardServer extends KVServer {
+  /** Returns the shards that this server's replica has or had, by number. A follower's may be out of date. */
+  shards(): ShardReport[];
+}
+
+/** A `ShardServer`, with the further members that a node uses. */
+export class NodeShardServer extends KVReplica implements ShardServer {
   /** @internal This server's replica of the group. */
   readonly group: GroupStore;
   readonly #options: ShardServerOptions;
@@ -80,7 +86,6 @@ export class ShardServer extends KVServerBase {
     return this.#shardHost.diskClaims;
   }
 
-  /** Returns the shards that this server's replica has or had, by number. A follower's may be out of date. */
   shards(): ShardReport[] {
     const slots = [...this.group.slots].filter(([shard]) => shard !== MAP_SHARD).sort(([a], [b]) => a - b);
     return slots.map(([shard, { epoch, state, store, arrival }]) => ({
@@ -229,5 +234,5 @@ export function startShardServer(options: ShardServerOptions): ShardServer {
     // An empty group of new servers chooses its first version as soon as a majority has answered.
     isNew: () => true,
   };
-  return new ShardServer({ clusterView, ...options });
+  return new NodeShardServer({ clusterView, ...options });
 }

@@ -11,7 +11,10 @@ import type { Verdict } from "./search.js";
 import { keysOf, type Held } from "./store-model.js";
 import { milliseconds, timeline } from "./timeline.js";
 
-/** What is wrong with a history whose answers name their revisions. */
+/**
+ * What is wrong with a history whose answers name their revisions.
+ * @useDeclaredType
+ */
 export type Reason =
   /** An operation saw a revision older than one that a client had seen before the operation was called. */
   | "stale answer"

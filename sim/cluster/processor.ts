@@ -1,7 +1,10 @@
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { Computer } from "../net/index.js";
 
-/** The CPU speed of a machine. */
+/**
+ * The CPU speed of a machine.
+ * @inline
+ */
 export interface ProcessorSpeed {
   /** Bytes encoded, decoded or copied per millisecond. */
   readonly bytesPerMs: number;

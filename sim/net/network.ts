@@ -32,6 +32,7 @@ export class LinkNetwork implements Fabric {
   conditions: LinkConditions;
   readonly clock: Clock;
   readonly random: Random;
+  /** @internal */
   readonly observer: NetObserver;
   readonly #hosts = new Map<string, Host>();
   /** @internal */
@@ -39,7 +40,14 @@ export class LinkNetwork implements Fabric {
   readonly #runtime: Runtime;
   #count = 0;
 
-  constructor(runtime: Runtime, options: { conditions?: Partial<LinkConditions>; observer?: NetObserver } = {}) {
+  constructor(
+    runtime: Runtime,
+    options: {
+      conditions?: Partial<LinkConditions>;
+      /** @internal */
+      observer?: NetObserver;
+    } = {},
+  ) {
     checkOptions("LinkNetwork", options, ["conditions", "observer"]);
     checkOptions("the conditions of a network", options.conditions ?? undefined, CONDITIONS);
     checkConditions(options.conditions ?? {}, "conditions");
@@ -99,7 +107,7 @@ export class LinkNetwork implements Fabric {
     });
   }
 
-  /** Samples the outcome of the next message on `link`. */
+  /** @internal Samples the outcome of the next message on `link`. */
   draw(link: Link): Delivery {
     const { random } = link;
     return deliveryOf(link.conditions ?? this.conditions, random.next(), random.next(), random.next());

@@ -248,7 +248,9 @@ export interface IllegalOperation {
 
 /** A whole run as plain JSON. Written by `RunRecorder`, read by the inspector. */
 export interface RunRecord {
+  /** @internal */
   readonly format: typeof RECORD_FORMAT;
+  /** @internal */
   readonly version: typeof RECORD_VERSION;
   readonly title: string;
   readonly servers: number;
@@ -266,9 +268,11 @@ export interface RunRecord {
   readonly illegal: IllegalOperation | null;
   /** Present if the servers were seen only from outside, so that their logs, commit indexes and stores are unknown. */
   readonly isFromOutside?: true;
+  /** @internal */
   readonly texts: readonly string[];
-  /** Two numbers per entry: its term, and the text of its command. */
+  /** @internal Two numbers per entry: its term, and the text of its command. */
   readonly entries: readonly number[];
+  /** @internal */
   readonly events: EventColumns;
 }
 

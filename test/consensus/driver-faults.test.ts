@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { startKVServer } from "../../kvraft/index.js";
-import { BadMessageError, KilledError, NotLeaderError, type Raft } from "../../raft/index.js";
+import { BadMessageError, KilledError, NotLeaderError, type Raft } from "../../raft/internal.js";
 import { SnapshotBlob, encode, forkRandom } from "../../runtime/index.js";
 import { simulate, SimulationDeadlock, type SimRuntime } from "../../sim/index.js";
 import { NO_CHANGE, Persister, type StorageWrite } from "../../storage/index.js";

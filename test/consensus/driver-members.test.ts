@@ -6,7 +6,7 @@ import type { MembersView, ReplicatedLog } from "../../consensus/index.js";
 import { makePaxos } from "../../paxos/index.js";
 import { makeRaft } from "../../raft/index.js";
 import { encode } from "../../runtime/index.js";
-import { startService, type ReplicatedService } from "../../service/index.js";
+import { startService, type ReplicatedService } from "../../service/internal.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { listOf } from "../harness/core/member-cluster.js";

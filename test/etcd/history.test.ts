@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { Internal } from "../../runtime/index.js";
 import type { Services } from "../../etcd/rpc.js";
-import { OpKind } from "../../kvraft/index.js";
+import { OpKind } from "../../kvraft/internal.js";
 import { KvStore } from "../../kvraft/store/kv-store.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { SlicedReads } from "../../etcd/sliced-reads.js";
-import { KvStore, OpKind, StepKind, type KVServer, type RangeStep } from "../../kvraft/internal.js";
+import { KvStore, OpKind, StepKind, type KVReplica, type RangeStep } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 
@@ -19,7 +19,7 @@ test("a read that was deferred to a later turn does not start while the store is
     const server = { isReadable: true };
     const whenReadable = <T>(read: () => T | Promise<T>): T | Promise<T> =>
       server.isReadable ? read() : runtime.clock.sleep(10).then(() => whenReadable(read));
-    const reads = new SlicedReads({ server: server as KVServer, store, runtime, whenReadable });
+    const reads = new SlicedReads({ server: server as KVReplica, store, runtime, whenReadable });
 
     const results = Array.from({ length: 500 }, () => reads.run([[], [all], []], undefined, false));
     server.isReadable = false;

@@ -1,5 +1,5 @@
 // Random commands and queries whose keys sort differently as UTF-16 and as bytes.
-import { OpKind, QueryKind, type Query, type WriteOp } from "../../kvraft/index.js";
+import { OpKind, QueryKind, type Query, type WriteOp } from "../../kvraft/internal.js";
 import type { Random } from "../../runtime/index.js";
 
 /** The last two are escapes, which stand for bytes that are not UTF-8 from cluster version 2 on. */

@@ -1,4 +1,4 @@
-import { OpKind, QueryKind, type Query, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
+import { OpKind, QueryKind, type Query, type SimpleOp, type WriteOp } from "../../kvraft/internal.js";
 import type { Random } from "../../runtime/index.js";
 import { pick, randomText, randomValue } from "./contents.js";
 

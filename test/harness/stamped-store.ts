@@ -1,5 +1,5 @@
 import { setsTtl } from "../../kvraft/command-table.js";
-import { KvStore, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, type WriteOp } from "../../kvraft/internal.js";
 import { withStamp } from "../../kvraft/stamps.js";
 import { NO_LIMITS } from "../../service/internal.js";
 

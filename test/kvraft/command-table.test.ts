@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { factsOf, isQuick, isShardKind, minClusterVersion } from "../../kvraft/command-table.js";
 import { FIRST_SHARD_KIND, isRefusal, OpKind, Refused, type WriteOp } from "../../kvraft/commands.js";
-import { KvStore } from "../../kvraft/index.js";
+import { KvStore } from "../../kvraft/internal.js";
 import { Internal, runToEnd } from "../../runtime/index.js";
 import { CLUSTER_VERSION, NO_LIMITS, SINCE } from "../../service/internal.js";
 import { RepairKind, ShardKind } from "../../shards/internal.js";

@@ -4,7 +4,7 @@
 
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, type Query, QueryKind, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, type Query, QueryKind, type WriteOp } from "../../kvraft/internal.js";
 import { encode, Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";

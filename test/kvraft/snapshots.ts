@@ -1,5 +1,4 @@
-import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
-import { StepKind } from "../../kvraft/internal.js";
+import { KvStore, OpKind, type WriteOp, StepKind } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/internal.js";
 
 export const contextOf = (rules: number) => ({ rules, limits: { ...NO_LIMITS, historyBytes: 1e9 } });

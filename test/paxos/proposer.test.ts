@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { makeService, Server, type ClientEnd } from "../../labrpc/index.js";
 import { METHODS } from "../../paxos/registers/messages.js";
-import { makePaxosKV, NO_BALLOT, Proposer, startAcceptor } from "../../paxos/index.js";
+import { makePaxosKV, NO_BALLOT, Proposer, startAcceptor } from "../../paxos/internal.js";
 import { NO_CHANGE, Persister } from "../../storage/index.js";
 import { encode } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { ClientEnd } from "../../labrpc/index.js";
-import { Acceptor, compareBallots, NO_BALLOT, Proposer, type Ballot, type Register } from "../../paxos/index.js";
+import { Acceptor, compareBallots, NO_BALLOT, Proposer, type Ballot, type Register } from "../../paxos/internal.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { SEED, seedsOf } from "../harness/runner/depth.js";
 import { AcceptorCluster } from "./registers-cluster.js";

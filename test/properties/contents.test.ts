@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, type WriteOp } from "../../kvraft/internal.js";
 import { decode, encode, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { ModelStore } from "../../tools/sweep/invariants/model-store.js";

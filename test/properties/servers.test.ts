@@ -3,9 +3,9 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { OpKind, startKVServer } from "../../kvraft/index.js";
+import { OpKind, startKVServer } from "../../kvraft/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
-import { Status, type Reply as ServiceReply } from "../../service/index.js";
+import { Status, type Reply as ServiceReply } from "../../service/internal.js";
 import { simulate } from "../../sim/index.js";
 import { Persister } from "../../storage/index.js";
 import { plainData } from "./plain-data.js";

@@ -1,9 +1,9 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { KvStore, oldFormat, OpKind, type SimpleOp, type Value, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, oldFormat, OpKind, type SimpleOp, type Value, type WriteOp } from "../../kvraft/internal.js";
 import { concatBytes, decode, encode, KvraftError, SnapshotBlob } from "../../runtime/index.js";
-import type { Entry, Result, Results, Slot } from "../../service/index.js";
+import type { Entry, Result, Results, Slot } from "../../service/internal.js";
 import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitChunks } from "../../service/internal.js";
 import { outcome } from "./bits.js";
 import { holds } from "./property.js";

@@ -155,6 +155,7 @@ export const TABLE: Record<string, Row> = {
   }),
 
   startService: withRequired(ofService, service.startService),
+  ...methods("ServiceServer", (runtime) => kv.startKVServer(ofServer(runtime)), { read: [nothing] }),
   ...methods("ReplicatedService", (runtime) => kv.startKVServer(ofServer(runtime)), { read: [nothing] }),
   "new Client": withRequired(ofClient, (options) => new service.Client(options)),
   ...methods("Client", (runtime) => new service.Client(ofClient(runtime)), {
@@ -262,7 +263,6 @@ export const TABLE: Record<string, Row> = {
     close: [],
   }),
   "new PaxosNode": withRequired(ofPaxosNode, (options) => new server.PaxosNode(paxosConfig, options).start()),
-  startPaxosNode: withRequired(ofPaxosNode, (options) => server.startPaxosNode(paxosConfig, options)),
   ...methods("PaxosNode", () => new server.PaxosNode(paxosConfig), { close: [] }),
 };
 
@@ -292,6 +292,5 @@ export const EXEMPT: readonly string[] = [
   // These are base classes and parts, which receive all options of the object that owns and has checked them.
   "new Machine",
   "new KvNode",
-  "new ReplicatedService",
   "NodeBackups.backup",
 ];

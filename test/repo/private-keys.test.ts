@@ -6,7 +6,7 @@
 import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 
-import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/index.js";
+import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/internal.js";
 import { makeRaft } from "../../raft/index.js";
 import { startNode } from "../../server/index.js";
 import { simulate } from "../../sim/index.js";
@@ -30,6 +30,8 @@ const MADE_BY_KVRAFT = [
   "NodeEnd",
   // Only `members.list` makes these, and no call takes one.
   "MemberOverview",
+  // Only a `RunRecorder` makes these.
+  "RunRecord",
   // Only Raft and Paxos implement these. The option `engine` returns a `ReplicatedLog`.
   "Engine",
   "ReplicaCore",

@@ -141,7 +141,7 @@ const messages = lines.flatMap(({ file, text }) => {
 test("every option, method and variable that advice names is in the reference", () => {
   // The API reference and the page of settings are generated from the source.
   const pages = [
-    ...filesIn("docs/reference/api", ".md").filter((page) => !page.endsWith("unexported.md")),
+    ...filesIn("docs/reference/api", ".md"),
     "docs/reference/configuration.md",
     "docs/reference/limits.md",
   ];

@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 
-import { KvStore, OpKind, QueryKind, type TransactionOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type TransactionOp } from "../../kvraft/internal.js";
 import { KeyMap, MAX_HASHED_LENGTH, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { SEED } from "../harness/runner/depth.js";

@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { type MethodName, METHODS } from "../../etcd/wire/methods.js";
-import { OpKind } from "../../kvraft/index.js";
+import { OpKind } from "../../kvraft/internal.js";
 import { connect, connectTo } from "../../server/index.js";
 import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";

@@ -9,7 +9,7 @@ import type { Call, Services } from "../../etcd/rpc.js";
 import { METHODS, type MethodName } from "../../etcd/wire/methods.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { GROUP_SERVICE } from "../../server/group/group.js";
-import { connectTo, type GroupWatcher } from "../../server/index.js";
+import { connectTo, type GroupWatcher } from "../../server/internal.js";
 import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
 import { socketsOf } from "../../sim/internal.js";

@@ -2,8 +2,15 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { OpKind, type Query, QueryKind, type QueryResult, type WriteOp, type WriteResult } from "../../kvraft/index.js";
-import { StepKind } from "../../kvraft/internal.js";
+import {
+  OpKind,
+  type Query,
+  QueryKind,
+  type QueryResult,
+  type WriteOp,
+  type WriteResult,
+  StepKind,
+} from "../../kvraft/internal.js";
 import { connect, connectTo } from "../../server/index.js";
 import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";

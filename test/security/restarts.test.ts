@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
-import type { GroupWatcher } from "../../server/index.js";
+import type { GroupWatcher } from "../../server/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/sim/node-story.js";
 

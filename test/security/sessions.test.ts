@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
-import { OpKind } from "../../kvraft/index.js";
+import { OpKind } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { realRuntime } from "../../runtime/index.js";
 import { connect } from "../../server/index.js";
-import { Client, Status, type Reply } from "../../service/index.js";
+import { Client, Status, type Reply } from "../../service/internal.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { World } from "../transport/world.js";
 

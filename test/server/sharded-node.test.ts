@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { connect, formatInspection, inspect } from "../../server/index.js";
+import { connect, formatInspection, inspect } from "../../server/internal.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { TestNodes } from "../harness/process/nodes.js";

@@ -4,8 +4,7 @@
 import { expect, test } from "vitest";
 
 import type { Runtime } from "../../runtime/index.js";
-import { Client, Status, type ServiceCallOptions } from "../../service/index.js";
-import { Method } from "../../service/internal.js";
+import { Client, Status, type ServiceCallOptions, Method } from "../../service/internal.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
 

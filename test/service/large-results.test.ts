@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { makeRaft } from "../../raft/index.js";
-import { Client, startService, type ReplicatedService } from "../../service/index.js";
+import { Client, startService, type ReplicatedService } from "../../service/internal.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../harness/runner/depth.js";

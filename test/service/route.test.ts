@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { Client, Status } from "../../service/index.js";
+import { Client, Status } from "../../service/internal.js";
 import { Route } from "../../service/client/route.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";

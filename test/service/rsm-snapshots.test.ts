@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 
-import { StateMachineError } from "../../service/index.js";
-import type { Replicated } from "../../service/index.js";
+import { StateMachineError } from "../../service/internal.js";
+import type { Replicated } from "../../service/internal.js";
 import { FakeLog, rsmOn } from "../harness/sim/fake-log.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { track } from "../harness/waiting.js";

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { NotLeaderError } from "../../raft/index.js";
 import { decode, encode, Internal, InvalidArgumentError, SnapshotBlob } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
-import type { Replicated } from "../../service/index.js";
+import type { Replicated } from "../../service/internal.js";
 import { joinChunks, type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
 import { FakeLog, rsmOn } from "../harness/sim/fake-log.js";
 import { forSeeds } from "../harness/sim/seeds.js";

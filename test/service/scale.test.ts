@@ -6,7 +6,7 @@ import { Persister } from "../../index.js";
 import { SnapshotBlob, MICROTASK, type Clock, type Runtime } from "../../runtime/index.js";
 import { MAX_BATCHERS } from "../../service/client/batcher-pool.js";
 import { REDIRECT_SLICE } from "../../service/client/failover.js";
-import type { Entry, Reply, StateMachine } from "../../service/index.js";
+import type { Entry, Reply, StateMachine } from "../../service/internal.js";
 import {
   Client,
   EntryKind,

@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 
 import type { Runtime } from "../../runtime/index.js";
-import { Client, Status, type Reply } from "../../service/index.js";
+import { Client, Status, type Reply } from "../../service/internal.js";
 import { LEAVE } from "../../service/messages.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { Internal } from "../../runtime/index.js";
-import { KvStore, OpKind, Refused } from "../../kvraft/index.js";
+import { KvStore, OpKind, Refused } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { folderOf, shardOf } from "../../shards/index.js";
 import { GroupStore, MAP_SHARD, ShardKind } from "../../shards/internal.js";

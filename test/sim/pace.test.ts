@@ -2,7 +2,7 @@ import { setTimeout as sleepReally } from "node:timers/promises";
 
 import { describe, expect, test } from "vitest";
 
-import { simulate, type SimReport, type SimRuntime, type SimulateOptions } from "../../sim/index.js";
+import { simulate, type SimReport, type SimRuntime, type SimulateOptions } from "../../sim/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 
 /** Draws and waits; the list of what it saw is a function of the seed. */

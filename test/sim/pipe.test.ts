@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { Pipe, simulate } from "../../sim/index.js";
+import { Pipe, simulate } from "../../sim/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 
 /** When each transfer, begun at a time and of a size, is through a pipe of 100 bytes a millisecond. */

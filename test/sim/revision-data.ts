@@ -1,4 +1,4 @@
-import { KvStore, OpKind, QueryKind, type Value, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type Value, type WriteOp } from "../../kvraft/internal.js";
 import type { Random } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import type { HistoryEvent, HistoryFunction, HistoryRange, HistoryStep, HistoryValue } from "../../sim/index.js";

@@ -4,7 +4,13 @@ import { describe, expect, test } from "vitest";
 
 import { makeService, Network, Server } from "../../labrpc/index.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
-import { type SimReport, type SimRuntime, simulate, SimulationDeadlock, SimulationTimeout } from "../../sim/index.js";
+import {
+  type SimReport,
+  type SimRuntime,
+  simulate,
+  SimulationDeadlock,
+  SimulationTimeout,
+} from "../../sim/internal.js";
 import { SEED, storedSeed } from "../harness/runner/depth.js";
 
 /**

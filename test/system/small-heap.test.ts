@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 
 import { SnapshotWriter } from "../../etcd/index.js";
-import { KvStore, OpKind, type Clerk } from "../../kvraft/index.js";
+import { KvStore, OpKind, type Clerk } from "../../kvraft/internal.js";
 import { openStore, startNode } from "../../server/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { Exit } from "../../tools/cli/outside.js";

@@ -6,7 +6,7 @@ import { runInThisContext } from "node:vm";
 
 import { afterEach, describe, expect, test, vi } from "vitest";
 
-import { KvStore, OpKind } from "../../kvraft/index.js";
+import { KvStore, OpKind } from "../../kvraft/internal.js";
 import type { Random } from "../../runtime/index.js";
 import { CLUSTER_VERSION, type ApplyContext } from "../../service/internal.js";
 import { checkStateMachine, SeedFailedError, type CheckStateMachineOptions } from "../../testing/index.js";

@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 
 import { afterEach, expect, test, vi } from "vitest";
 
-import { KvStore, type Clerk } from "../../kvraft/index.js";
+import { KvStore, type Clerk } from "../../kvraft/internal.js";
 import { EventKind, ROLES } from "../../sim/internal.js";
 import type { SimulatedCluster } from "../../testing/index.js";
 import { SEED } from "../harness/runner/depth.js";

@@ -3,7 +3,7 @@
 import { afterEach, expect, test, vi } from "vitest";
 
 import { CALLS } from "../../kvraft/client/call-table.js";
-import { KvStore, type Clerk } from "../../kvraft/index.js";
+import { KvStore, type Clerk } from "../../kvraft/internal.js";
 import type { Random } from "../../runtime/index.js";
 import type { SimulatedCluster } from "../../testing/index.js";
 import { byDepth } from "../harness/runner/depth.js";

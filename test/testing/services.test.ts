@@ -273,8 +273,8 @@ describe("the exports of kvraft/server", () => {
   const REAL = ["countKeys", "deleteRangeOnCommit", "incrementOnCommit", "listOptions", "parseJSON"];
   /** These need files or sockets, or the results of a call that does. */
   const REFUSED = [
-    ["backupFromDirectory", "inspectBackup", "restore", "inspect", "formatInspection", "openStorage"],
-    ["startNode", "KvNode", "connectTo", "listen", "startPaxosNode", "PaxosNode", "PaxosClient"],
+    ["backupFromDirectory", "inspectBackup", "restore", "openStorage"],
+    ["startNode", "KvNode", "connectTo", "listen", "PaxosNode", "PaxosClient"],
   ].flat();
 
   test("each one is simulated, real, or refused on purpose", async () => {

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-import { EntryKind } from "../../service/index.js";
+import { EntryKind } from "../../service/internal.js";
 import { FollowedClerk } from "../../tools/demo/followed-clerk.js";
 import { parseOptions } from "../../tools/demo/options.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";

@@ -8,6 +8,7 @@ import { makeClerk, type Clerk } from "../../kvraft/internal.js";
 import { makeRaft } from "../../raft/internal.js";
 import { forkRandom, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import { makeShardClerk, moveShard, ShardController, startShardServer } from "../../shards/internal.js";
+import type { NodeShardServer } from "../../shards/internal.js";
 import type { ShardGroup, ShardOptions } from "../../shards/internal.js";
 import { checkLinearizable, simulate, type Host } from "../../sim/internal.js";
 import { openStorage } from "../../storage/index.js";
@@ -121,7 +122,7 @@ function shardedProgram({ kv: { maxRaftState, sessionIdleMs }, storage: settings
         engine: watch.engine(makeRaft),
         watch: (state) => watch.state(state),
         onFailure: (error) => watch.failed(error),
-      });
+      }) as NodeShardServer;
       watch.begun(server);
       process.serve(server.service, server.raft.service);
     },

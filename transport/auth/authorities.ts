@@ -7,6 +7,7 @@
 import { X509Certificate } from "node:crypto";
 import type { TLSSocket } from "node:tls";
 
+/** @inline */
 export type Pem = string | Buffer | (string | Buffer)[];
 
 /** A certificate, followed by the intermediate ones that came with it. It is empty without TLS. */

@@ -14,7 +14,10 @@ import {
 
 import { InvalidArgumentError, isBytes, randomBytes, type Runtime } from "../../runtime/index.js";
 
-/** One secret for nodes and clients, or separate ones so that a client cannot impersonate a node. */
+/**
+ * One secret for nodes and clients, or separate ones so that a client cannot impersonate a node.
+ * @inline
+ */
 export type Secret = string | Uint8Array | { readonly peer: string | Uint8Array; readonly client: string | Uint8Array };
 
 /** What a caller proves in the handshake: nothing, that it knows a shared secret, or that it knows a user's own. */

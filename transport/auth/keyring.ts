@@ -17,6 +17,7 @@ import { SigningKeys } from "./signing-keys.js";
  * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its
  * node id. A server's must name the node id that the caller expects, or else any node id or the host that it calls. The
  * name is a DNS or IP subject alternative name, or the common name if there is none.
+ * @inline
  */
 export interface TransportTls {
   readonly ca: Pem;

@@ -4,7 +4,7 @@ import type { Call, Inbound, WatchService } from "../../../etcd/rpc.js";
 import { watchService, type Watches } from "../../../etcd/watch/index.js";
 import type { WriteOp } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, StepKind } from "../../../kvraft/internal.js";
-import type { EtcdOp, EtcdStep, Int64, KVServer, StoreClient, Value } from "../../../kvraft/internal.js";
+import type { EtcdOp, EtcdStep, Int64, KVReplica, StoreClient, Value } from "../../../kvraft/internal.js";
 import { Internal, type Runtime } from "../../../runtime/index.js";
 import { StateAccess } from "../../../service/server/state-access.js";
 import { NO_LIMITS } from "../../../service/internal.js";
@@ -120,7 +120,7 @@ export class Node {
   readonly #historyBytes: number;
 
   constructor(runtime: Runtime, { historyBytes = 64 << 20, maxWatches = 1e6, memoryBytes = 256 << 20 }: NodeOptions) {
-    const server = this.server as object as KVServer;
+    const server = this.server as object as KVReplica;
     const client = { query: () => Promise.resolve(0) } as object as StoreClient;
     this.runtime = runtime;
     this.memory = new Memory(memoryBytes);

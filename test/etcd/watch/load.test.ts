@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { WatchCreateRequest } from "../../../etcd/messages.js";
-import { OpKind } from "../../../kvraft/index.js";
+import { OpKind } from "../../../kvraft/internal.js";
 import { type Range, RangeTree } from "../../../kvraft/store/watches/range-tree.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { forSeeds } from "../../harness/sim/seeds.js";

@@ -1,4 +1,4 @@
-import { KvStore, oldFormat, OpKind, type WriteOp, type WriteResult } from "../../../kvraft/index.js";
+import { KvStore, oldFormat, OpKind, type WriteOp, type WriteResult } from "../../../kvraft/internal.js";
 import { concatBytes } from "../../../runtime/index.js";
 import {
   EntryKind,

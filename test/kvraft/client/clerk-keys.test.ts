@@ -1,9 +1,17 @@
 // The Clerk with keys that are not ASCII or not UTF-8, and while the order of keys changes.
 import { expect, test } from "vitest";
 
-import { keyFromBytes, keyToBytes, makeClerk, OpKind, startKVServer } from "../../../kvraft/index.js";
-import type { Changes, Clerk, Entry } from "../../../kvraft/index.js";
-import { StepKind, VERSION_GATE, type StoreClient } from "../../../kvraft/internal.js";
+import {
+  keyFromBytes,
+  keyToBytes,
+  makeClerk,
+  OpKind,
+  startKVServer,
+  StepKind,
+  VERSION_GATE,
+  type StoreClient,
+} from "../../../kvraft/internal.js";
+import type { Changes, Clerk, Entry } from "../../../kvraft/internal.js";
 import { Client } from "../../../service/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";

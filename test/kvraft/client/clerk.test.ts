@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { type Clerk, type KVServer, makeClerk, startKVServer, type Waiting } from "../../../kvraft/index.js";
+import { type Clerk, type KVServer, makeClerk, startKVServer, type Waiting } from "../../../kvraft/internal.js";
 import { type ClientEnd, makeService, RemoteError, Server } from "../../../labrpc/index.js";
 import {
   AbortError,
@@ -13,7 +13,7 @@ import {
   TimeoutError,
   type TimerHandle,
 } from "../../../runtime/index.js";
-import { type Reply, Status } from "../../../service/index.js";
+import { type Reply, Status } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../../harness/runner/depth.js";

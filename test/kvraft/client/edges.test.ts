@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { KvStore, OpKind, QueryKind, type Changes, type Clerk } from "../../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type Changes, type Clerk } from "../../../kvraft/internal.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { track } from "../../harness/waiting.js";

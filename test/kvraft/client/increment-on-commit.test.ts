@@ -2,8 +2,15 @@
 
 import { expect, test } from "vitest";
 
-import { incrementOnCommit, makeClerk, OpKind } from "../../../kvraft/index.js";
-import { facadeOf, INCREMENT_STEP, isWriteOp, touchedByWrite } from "../../../kvraft/internal.js";
+import {
+  incrementOnCommit,
+  makeClerk,
+  OpKind,
+  facadeOf,
+  INCREMENT_STEP,
+  isWriteOp,
+  touchedByWrite,
+} from "../../../kvraft/internal.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 
 test("buyers who read a price share their requests, and none runs again", () =>

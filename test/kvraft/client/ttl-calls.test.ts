@@ -1,8 +1,7 @@
 // The calls that set, keep and report a key's TTL, and lists in reverse.
 import { describe, expect, test } from "vitest";
 
-import { KvStore, OpKind, QueryKind, type Clerk, type Entry } from "../../../kvraft/index.js";
-import { ListFlag } from "../../../kvraft/internal.js";
+import { KvStore, OpKind, QueryKind, type Clerk, type Entry, ListFlag } from "../../../kvraft/internal.js";
 import { Internal, SeededRandom, type Clock } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { randomWrites } from "../../harness/random-writes.js";

@@ -4,8 +4,14 @@
 import { describe, expect, test } from "vitest";
 
 import { valueAfter, WriteBuffer } from "../../../kvraft/client/transactions/write-buffer.js";
-import { countKeys, deleteRangeOnCommit, incrementOnCommit, makeClerk, OpKind } from "../../../kvraft/index.js";
-import { INCREMENT_STEP } from "../../../kvraft/internal.js";
+import {
+  countKeys,
+  deleteRangeOnCommit,
+  incrementOnCommit,
+  makeClerk,
+  OpKind,
+  INCREMENT_STEP,
+} from "../../../kvraft/internal.js";
 import { dryOpsOf } from "../../../kvraft/store/dry-run.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { onEveryClerk } from "./clerks.js";

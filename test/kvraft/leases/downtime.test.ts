@@ -3,9 +3,8 @@
 // The time without a leader counts toward the TTL of a key, as far as a majority's wall clocks confirm it.
 import { describe, expect, test } from "vitest";
 
-import { KvStore, makeClerk, OpKind, QueryKind, startKVServer } from "../../../kvraft/index.js";
-import type { Clerk, KVServer, KVServerOptions } from "../../../kvraft/index.js";
-import { isWriteOp } from "../../../kvraft/internal.js";
+import { KvStore, makeClerk, OpKind, QueryKind, startKVServer, isWriteOp } from "../../../kvraft/internal.js";
+import type { Clerk, KVServer, KVServerOptions } from "../../../kvraft/internal.js";
 import type { Clock, Runtime } from "../../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";

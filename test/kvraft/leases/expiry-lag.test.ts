@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { NotLeaderError } from "../../../consensus/index.js";
 import { isCommandFor, servesLock, ttlsIn } from "../../../kvraft/command-table.js";
-import { KvStore, makeClerk, OpKind, startKVServer, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, makeClerk, OpKind, startKVServer, type WriteOp } from "../../../kvraft/internal.js";
 import { LeaseExpiry } from "../../../kvraft/server/lease-expiry.js";
 import { TtlThrottle } from "../../../kvraft/server/ttl-throttle.js";
 import { NO_LIMITS } from "../../../service/internal.js";

@@ -5,7 +5,7 @@
 
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp } from "../../../kvraft/internal.js";
 import { LARGE_LEASE_KEYS } from "../../../kvraft/store/leases/leases.js";
 import { Internal, SeededRandom } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";

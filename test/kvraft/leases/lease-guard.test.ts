@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { isWriteOp } from "../../../kvraft/command-checks.js";
 import { touchedByWrite } from "../../../kvraft/command-table.js";
-import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/internal.js";
 import { withLeases, withOwners } from "../../../kvraft/server/lease-guard.js";
 import type { Caller } from "../../../labrpc/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";

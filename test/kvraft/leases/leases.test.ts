@@ -10,7 +10,7 @@ import {
   OpKind,
   startKVServer,
   type WriteOp,
-} from "../../../kvraft/index.js";
+} from "../../../kvraft/internal.js";
 import { LeaseExpiry } from "../../../kvraft/server/lease-expiry.js";
 import { Leases } from "../../../kvraft/store/leases/leases.js";
 import { type Clock, TimeoutError } from "../../../runtime/index.js";

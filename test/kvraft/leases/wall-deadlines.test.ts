@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind } from "../../../kvraft/index.js";
-import { rebasedSnapshot } from "../../../kvraft/internal.js";
+import { KvStore, OpKind, rebasedSnapshot } from "../../../kvraft/internal.js";
 import { MAX_COHORTS, WallDeadlines } from "../../../kvraft/store/leases/wall-deadlines.js";
 import { decode } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";

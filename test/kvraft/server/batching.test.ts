@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
-import { OpKind, QueryKind, startKVServer, type KVServer, type KVServerOptions } from "../../../kvraft/index.js";
+import { OpKind, QueryKind, startKVServer, type KVServer, type KVServerOptions } from "../../../kvraft/internal.js";
 import { MICROTASK, type Runtime } from "../../../runtime/index.js";
-import { Status, type Reply } from "../../../service/index.js";
+import { Status, type Reply } from "../../../service/internal.js";
 import { QueryHandler } from "../../../service/server/queries.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 import { forSeeds } from "../../harness/sim/seeds.js";

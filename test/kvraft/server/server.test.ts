@@ -3,8 +3,8 @@
 import { describe, expect, test } from "vitest";
 
 import { QueryKind } from "../../../kvraft/commands.js";
-import { OpKind, startKVServer } from "../../../kvraft/index.js";
-import type { KVServer, KVServerOptions, WriteOp } from "../../../kvraft/index.js";
+import { OpKind, startKVServer } from "../../../kvraft/internal.js";
+import type { KVServer, KVServerOptions, WriteOp } from "../../../kvraft/internal.js";
 import { MAX_COMMANDS, NO_LIMITS, Status } from "../../../service/internal.js";
 import type { Reply } from "../../../service/internal.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 
 import { claimOf, claimSuffix } from "../../../kvraft/client/locks/claims.js";
 import { isInQueue } from "../../../kvraft/commands.js";
-import { KvStore, OpKind, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import { leasesPage, sizesPage } from "../../../kvraft/server/survey-pages.js";
 import { FIRST_EMPTY_LEASE, type SurveyPage } from "../../../kvraft/survey.js";
 import { realRuntime, SLICE_WORK, workDone } from "../../../runtime/index.js";

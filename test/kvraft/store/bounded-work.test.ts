@@ -3,7 +3,7 @@
 // No command holds the thread for much longer than a slice, and no result depends on where it pauses.
 import { describe, expect, test } from "vitest";
 
-import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/internal.js";
 import { ListFlag } from "../../../kvraft/commands.js";
 import { Internal, runSlice, SeededRandom, WorkBudget, workDone, type Steps } from "../../../runtime/index.js";
 import { NO_LIMITS, type StateLimits } from "../../../service/internal.js";

@@ -5,8 +5,7 @@
 import { expect, test } from "vitest";
 
 import type { ChangeRow, ChangesResult, ListResult, RevisionRow, Span } from "../../../kvraft/commands.js";
-import { keyFromBytes, keyToBytes, KvStore, OpKind, type WriteOp } from "../../../kvraft/index.js";
-import { rebasedSnapshot } from "../../../kvraft/internal.js";
+import { keyFromBytes, keyToBytes, KvStore, OpKind, type WriteOp, rebasedSnapshot } from "../../../kvraft/internal.js";
 import { changesFrom } from "../../../kvraft/store/reads.js";
 import { decode, Internal, SeededRandom } from "../../../runtime/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../../harness/random-keys.js";

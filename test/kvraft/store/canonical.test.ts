@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { OpKind } from "../../../kvraft/commands.js";
-import { KvStore } from "../../../kvraft/index.js";
+import { KvStore } from "../../../kvraft/internal.js";
 import { LARGE_LEASE_KEYS } from "../../../kvraft/store/leases/leases.js";
 import { Internal, SeededRandom } from "../../../runtime/index.js";
 import { seedsOf } from "../../harness/runner/depth.js";

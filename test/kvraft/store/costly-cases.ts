@@ -2,8 +2,7 @@
 
 import { factsOf } from "../../../kvraft/command-table.js";
 import { KEEP_LEASE, RANGE } from "../../../kvraft/commands.js";
-import { OpKind, type TransactionOp, type WriteOp } from "../../../kvraft/index.js";
-import { StepKind } from "../../../kvraft/internal.js";
+import { OpKind, type TransactionOp, type WriteOp, StepKind } from "../../../kvraft/internal.js";
 import type { StateLimits } from "../../../service/index.js";
 import { COMMAND_SAMPLES, sampleCommand } from "../../harness/samples.js";
 

@@ -2,8 +2,7 @@
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
-import { KvStore, OpKind, Refused, type WriteOp } from "../../../kvraft/index.js";
-import { QueryKind } from "../../../kvraft/internal.js";
+import { KvStore, OpKind, Refused, type WriteOp, QueryKind } from "../../../kvraft/internal.js";
 import { ServerStream, StreamWatch } from "../../../kvraft/server/server-stream.js";
 import {
   appended,

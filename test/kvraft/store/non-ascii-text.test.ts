@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { KvStore, OpKind } from "../../../kvraft/index.js";
+import { KvStore, OpKind } from "../../../kvraft/internal.js";
 import { decode, encode, SeededRandom } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { SEED } from "../../harness/runner/depth.js";

@@ -3,7 +3,7 @@
 import { describe, expect, test, vi } from "vitest";
 
 import { Refused } from "../../../kvraft/commands.js";
-import { KvStore, OpKind, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import { sizeOf } from "../../../kvraft/store/items/items.js";
 import { ChunkKind } from "../../../kvraft/store/snapshots/store-snapshot.js";
 import { decode, encode, Internal, SeededRandom } from "../../../runtime/index.js";

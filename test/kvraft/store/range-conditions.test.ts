@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { isWriteOp } from "../../../kvraft/command-checks.js";
 import { touchedByWrite } from "../../../kvraft/command-table.js";
 import { MAX_TRANSACTION_RANGES, RANGE } from "../../../kvraft/commands.js";
-import { KvStore, OpKind, type RangeCondition, type SimpleOp, type WriteOp } from "../../../kvraft/index.js";
+import { KvStore, OpKind, type RangeCondition, type SimpleOp, type WriteOp } from "../../../kvraft/internal.js";
 import { SortedList } from "../../../kvraft/store/tree/sorted-list.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";

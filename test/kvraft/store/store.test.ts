@@ -2,12 +2,12 @@
 
 import { describe, expect, test } from "vitest";
 
-import { KvStore, oldFormat, OpKind, QueryKind } from "../../../kvraft/index.js";
+import { KvStore, oldFormat, OpKind, QueryKind } from "../../../kvraft/internal.js";
 import type { ChangesResult } from "../../../kvraft/commands.js";
-import type { Value, WriteOp } from "../../../kvraft/index.js";
+import type { Value, WriteOp } from "../../../kvraft/internal.js";
 import { SnapshotBlob, concatBytes, decode, DecodeError, encode, InvariantError } from "../../../runtime/index.js";
 import { SnapshotChunks, EntryKind, joinChunks, Sessions, splitChunks } from "../../../service/internal.js";
-import type { Results, Entry, Slot } from "../../../service/index.js";
+import type { Results, Entry, Slot } from "../../../service/internal.js";
 
 const TOKEN = "t";
 const put = (key: string, value: string): WriteOp => [OpKind.put, key, value];

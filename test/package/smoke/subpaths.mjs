@@ -6,7 +6,7 @@ const promised = {
   kvraft: ["realRuntime", "simulate", "Network", "makeRaft", "makePaxos", "startKVServer", "makeClerk"],
   "kvraft/labrpc": ["Network", "Server", "makeService", "RemoteError"],
   "kvraft/raft": ["makeRaft", "Persister", "committedIndex", "jointCommittedIndex", "voteResult", "jointVoteResult"],
-  "kvraft/paxos": ["makePaxos", "makePaxosKV", "startAcceptor", "Acceptor", "Proposer", "compareBallots"],
+  "kvraft/paxos": ["makePaxos", "makePaxosKV", "startAcceptor", "Proposer", "compareBallots"],
   "kvraft/service": ["startService", "Client"],
   "kvraft/kvraft": ["startKVServer", "makeClerk"],
   "kvraft/shards": ["startShardServer", "makeShardClerk", "ShardController", "rebalance"],

@@ -1,4 +1,4 @@
-import { compareBallots, NO_BALLOT, type Ballot } from "../../../paxos/index.js";
+import { compareBallots, NO_BALLOT, type Ballot } from "../../../paxos/internal.js";
 import { decodeRow, decodeSnapshot, type JournalRecord } from "../../../paxos/registers/journal.js";
 import { METHODS } from "../../../paxos/registers/messages.js";
 import { concatBytes } from "../../../runtime/index.js";

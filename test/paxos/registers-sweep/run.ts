@@ -2,8 +2,8 @@ import { makePaxosKV, Proposer, startAcceptor, type PaxosKV } from "../../../pax
 import type { Storage } from "../../../consensus/index.js";
 import { forkRandom, type Random, type Runtime } from "../../../runtime/index.js";
 import { openStorage } from "../../../storage/index.js";
-import { simulate, startCluster, type Cluster, type LinkConditions, type Machine } from "../../../sim/index.js";
-import type { NetMessage, Process, SimRuntime } from "../../../sim/index.js";
+import { simulate, startCluster, type Cluster, type LinkConditions, type Machine } from "../../../sim/internal.js";
+import type { NetMessage, Process, SimRuntime } from "../../../sim/internal.js";
 import { chance, pick } from "../../../tools/sweep/plan/random.js";
 import { Oracle } from "./oracle.js";
 

@@ -4,7 +4,7 @@ import { tracingChannel } from "node:diagnostics_channel";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import type { Clock } from "../../../runtime/index.js";
-import type { Cluster, SimRuntime } from "../../../sim/index.js";
+import type { Cluster, Process, SimRuntime, Sockets } from "../../../sim/index.js";
 import type { SimulatedCluster } from "../../../testing/index.js";
 import { scratch } from "../../harness/process/nodes.js";
 import type { Build } from "../build.js";
@@ -126,15 +126,18 @@ const withSimulatedOpenStore: Host = (build, program, seed, body) => {
 /** The program calls the Clerk of the node or of a client, and the other one is its second client. */
 const withNode: Host = (build, program, seed, body) =>
   simulate(build, seed, async (runtime) => {
-    const { LinkNetwork, socketsOf } = build.load("kvraft/sim");
+    const { startCluster } = build.load("kvraft/sim");
     const { startNode, connect } = build.load("kvraft/server");
-    const network = new LinkNetwork(runtime, { conditions: CONDITIONS });
-    const cluster = { runtime, nodes: [{ id: 1, host: "node", port: 7001 }], secret: SECRET };
-    const on = (host: string) => ({ ...cluster, sockets: socketsOf(network.host(host)) });
+    // The two machines only lend their sockets: "s0" to the node, and "s1" to the client.
+    const sockets: Sockets[] = [];
+    const run = (process: Process): void => void sockets.push(process.sockets);
+    startCluster(runtime, { servers: 2, conditions: CONDITIONS, run });
+    const cluster = { runtime, nodes: [{ id: 1, host: "s0", port: 7001 }], secret: SECRET };
+    const on = (machine: number) => ({ ...cluster, sockets: sockets[machine] });
 
-    await using node = await startNode({ ...on("node"), ...program.limits, myid: 1, enableDataPersistence: false });
+    await using node = await startNode({ ...on(0), ...program.limits, myid: 1, enableDataPersistence: false });
     await runtime.clock.sleep(STARTED_MS);
-    await using client = connect(on("client"));
+    await using client = connect(on(1));
 
     const [clerk, other] = program.host === "connect" ? [client.clerk, node.clerk] : [node.clerk, client.clerk];
     return { result: await body({ clock: runtime.clock, clerk, other, fail: noOutage }) };

@@ -56,7 +56,7 @@ export function methodNamesOf(object: object | null): string[] {
   const own = Reflect.ownKeys(object).filter(
     (name) => name !== "constructor" && typeof Object.getOwnPropertyDescriptor(object, name)!.value === "function",
   );
-  return [...own.map(nameOf), ...methodNamesOf(Object.getPrototypeOf(object))];
+  return [...new Set([...own.map(nameOf), ...methodNamesOf(Object.getPrototypeOf(object))])];
 }
 
 /** Node 20 describes `Symbol.asyncDispose` as "nodejs.asyncDispose". */

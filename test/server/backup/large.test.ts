@@ -8,11 +8,11 @@ import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 
 import { EntryType } from "../../../consensus/index.js";
-import { OpKind } from "../../../kvraft/index.js";
+import { OpKind } from "../../../kvraft/internal.js";
 import { encode, type Disk } from "../../../runtime/index.js";
 import { writeBackup, type BackupPart } from "../../../server/backup/format.js";
 import { inspectBackup, restore } from "../../../server/index.js";
-import { EntryKind } from "../../../service/index.js";
+import { EntryKind } from "../../../service/internal.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { collect } from "../../harness/backups.js";
 import { scratch } from "../../harness/process/nodes.js";

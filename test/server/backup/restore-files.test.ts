@@ -1,13 +1,13 @@
 import { expect, test, vi } from "vitest";
 
 import { EntryType } from "../../../consensus/index.js";
-import { OpKind } from "../../../kvraft/index.js";
+import { OpKind } from "../../../kvraft/internal.js";
 import { encode, type Disk, type Runtime } from "../../../runtime/index.js";
 import { floorAt, scaleWarning } from "../../../server/backup/floor.js";
 import { writeBackup, type BackupEntry } from "../../../server/backup/format.js";
 import { restore, type RestoreOptions } from "../../../server/backup/restore.js";
 import { openStore } from "../../../server/index.js";
-import { EntryKind } from "../../../service/index.js";
+import { EntryKind } from "../../../service/internal.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { openStorage } from "../../../storage/index.js";
 import { SEED } from "../../harness/runner/depth.js";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import type { EngineName } from "../../../server/config/settings.js";
-import { connect, type NodeAddress, PaxosClient, PaxosNode, startPaxosNode } from "../../../server/index.js";
+import { connect, type NodeAddress, PaxosClient, PaxosNode } from "../../../server/index.js";
 import { addresses, scratch } from "../../harness/process/nodes.js";
 import { stallFreeRuntime } from "../../harness/process/stalls.js";
 import { track, until, within } from "../../harness/waiting.js";
@@ -127,7 +127,7 @@ describe("snapshots", () => {
         nodes.map(({ id }, i) => {
           const config = { nodes, myid: id, timeout: 150, dataDir };
           const options = { engine, runtime: stallFreeRuntime(), disk: blockingDisk, maxRaftState: 2000 };
-          return startPaxosNode(config, { ...options, groups: { 1: groups[i] as Journal } });
+          return new PaxosNode(config, { ...options, groups: { 1: groups[i] as Journal } }).start();
         }),
       );
       onTestFinished(() => Promise.all(running.map((node) => node.close({ timeoutMs: 0 }))).then(() => {}));
@@ -162,7 +162,10 @@ describe("snapshots", () => {
     const options = { maxRaftState: 2000 };
     const journal = new Journal();
     {
-      await using node = await startPaxosNode(config, { ...options, groups: { 1: journal, 2: () => undefined } });
+      await using node = await new PaxosNode(config, {
+        ...options,
+        groups: { 1: journal, 2: () => undefined },
+      }).start();
       await using client = new PaxosClient({ nodes, sendBufferSize: 1 });
       for (const item of names("item ", 100)) await client.submit(item, 1);
       for (const item of names("item ", 100)) await client.submit(item, 2);
@@ -176,14 +179,14 @@ describe("snapshots", () => {
     const again = new Journal();
     let applied = 0;
     again.onItem = () => void applied++;
-    await using node = await startPaxosNode(config, { ...options, groups: { 1: again, 2: () => undefined } });
+    await using node = await new PaxosNode(config, { ...options, groups: { 1: again, 2: () => undefined } }).start();
     await using client = new PaxosClient({ nodes });
     expect(await client.submit("last", 1)).toBe("101:last");
     expect(again.items).toEqual([...journal.items, "last"]);
     expect(applied).toBeLessThan(50);
     await node.close();
     // A snapshot cannot be replayed to a callback item by item.
-    await expect(startPaxosNode(config, { groups: { 1: () => {}, 2: () => {} } })).rejects.toMatchObject({
+    await expect(new PaxosNode(config, { groups: { 1: () => {}, 2: () => {} } }).start()).rejects.toMatchObject({
       code: "STATE_MACHINE",
       message: expect.stringMatching(/a bare callback cannot read; give it restore/) as string,
     });
@@ -197,7 +200,7 @@ describe("a node", () => {
     const dataDir = scratch();
     const config = { nodes: await addresses(1), myid: 1, timeout: 50, dataDir, enableDataPersistence: false };
     const logger = { debug: note, info: note, warn: note, error: note };
-    await using node = await startPaxosNode(config, { groups: { 1: () => "ok" }, logger });
+    await using node = await new PaxosNode(config, { groups: { 1: () => "ok" }, logger }).start();
     await using client = new PaxosClient({ nodes: config.nodes });
     expect(await client.submit("x", 1)).toBe("ok");
     expect(lines.join("\n")).toMatch(/enableDataPersistence is off/);
@@ -209,7 +212,7 @@ describe("a node", () => {
   test("that cannot start throws, and can be closed", async () => {
     const nodes = await addresses(1);
     const config = { nodes, myid: 1, timeout: 50, enableDataPersistence: false };
-    await using first = await startPaxosNode(config, { groups: { 1: () => {} } });
+    await using first = await new PaxosNode(config, { groups: { 1: () => {} } }).start();
     expect(first.address.port).toBe(nodes[0]!.port);
     const second = new PaxosNode(config, { groups: { 1: () => {} } });
     await expect(second.start()).rejects.toMatchObject({ code: "LISTEN_FAILED" });
@@ -288,7 +291,7 @@ describe("a client", () => {
     const limits = { maxClientFrameBytes: 10_000, maxFrameBytes: 20_000 };
     const nodes = await addresses(1);
     const config = { nodes, myid: 1, timeout: 50, enableDataPersistence: false };
-    await using _node = await startPaxosNode(config, { limits, groups: { 1: (bytes) => bytes.length } });
+    await using _node = await new PaxosNode(config, { limits, groups: { 1: (bytes) => bytes.length } }).start();
     await using client = new PaxosClient({ nodes, limits, sendBufferSize: 1000 });
     const most = 10_000 - 256 - 5;
     const part = 3000;

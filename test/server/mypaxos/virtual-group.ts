@@ -6,8 +6,8 @@ import { engines } from "../../../server/group/engines.js";
 import { CallbackMachine, isCommand } from "../../../server/mypaxos/callback.js";
 import type { BatchResults, PaxosCallback, PaxosStateMachine } from "../../../server/mypaxos/callback.js";
 import { GroupSender } from "../../../server/mypaxos/sender.js";
-import { startService } from "../../../service/index.js";
-import type { MakeLog } from "../../../service/index.js";
+import { startService } from "../../../service/internal.js";
+import type { MakeLog } from "../../../service/internal.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
 
 const GROUP = "Group";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { backupFromDirectory, countKeys, inspect, openStore, restore, startNode } from "../../../server/index.js";
+import { backupFromDirectory, countKeys, inspect, openStore, restore, startNode } from "../../../server/internal.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { collect } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";

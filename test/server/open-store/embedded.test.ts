@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { describe, expect, test, vi } from "vitest";
 
-import { QueryKind, type Clerk, type Query } from "../../../kvraft/index.js";
+import { QueryKind, type Clerk, type Query } from "../../../kvraft/internal.js";
 import { History } from "../../../kvraft/store/history/history.js";
 import { Internal, SeededRandom, type Runtime } from "../../../runtime/index.js";
 import { openStore } from "../../../server/index.js";

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import * as kvraft from "../../../kvraft/index.js";
+import { KvStore, OpKind } from "../../../kvraft/internal.js";
 import { KvraftError } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import * as server from "../../../server/index.js";
@@ -129,7 +130,7 @@ test("a node and its log refuse a misspelt option, but close can be a signal han
   withNodes(
     async (cluster) => {
       const misspelt = cluster.start(1, {
-        stateMachines: { own: new kvraft.KvStore() },
+        stateMachines: { own: new KvStore() },
         groupSettings: { own: { isopen: true } as never },
       });
       await expect(misspelt).rejects.toMatchObject({ code: "CONFIG", message: expect.stringContaining("isOpen") });
@@ -157,11 +158,11 @@ test("sizes take units", () =>
       myid: 1,
       enableDataPersistence: false,
       runtime,
-      stateMachines: { own: new kvraft.KvStore() },
+      stateMachines: { own: new KvStore() },
       groupSettings: { own: { maxRaftState: "1KiB" as never } },
     });
     await using started = await node.start({ hasPort: false });
-    for (let i = 0; i < 3; i++) await started.rsm("own").submit([kvraft.OpKind.put, "k", "v".repeat(1024)]);
+    for (let i = 0; i < 3; i++) await started.rsm("own").submit([OpKind.put, "k", "v".repeat(1024)]);
     expect(started.groupOf("own").status().snapshotIndex).toBeGreaterThan(0);
   }));
 

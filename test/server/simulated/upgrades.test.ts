@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { KvStore } from "../../../kvraft/index.js";
+import { KvStore } from "../../../kvraft/internal.js";
 import { decode, encode } from "../../../runtime/index.js";
 import { RELEASE } from "../../../server/config/release.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 
-import { QueryKind, Refused, type Query } from "../../../kvraft/index.js";
-import { OpKind } from "../../../kvraft/internal.js";
+import { QueryKind, Refused, type Query, OpKind } from "../../../kvraft/internal.js";
 import { encode } from "../../../runtime/index.js";
 import { EntryKind } from "../../../service/internal.js";
 import { describeAnswers, describeEntry, describeQueries, type KvEntry } from "../../../sim/record/describe.js";

@@ -2,10 +2,10 @@ import { crc32 } from "node:zlib";
 
 import { describe, expect, test } from "vitest";
 
-import { OpKind, type WriteOp } from "../../../kvraft/index.js";
+import { OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import type { StoredState } from "../../../raft/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
-import { EntryKind } from "../../../service/index.js";
+import { EntryKind } from "../../../service/internal.js";
 import * as guard from "../../../sim/guard.js";
 import { checkRecord, findIllegal, type HistoryEvent, RecordError, type RunRecord } from "../../../sim/internal.js";
 import type { KvEntry } from "../../../sim/record/describe.js";

@@ -1,7 +1,7 @@
 import { EntryType, makeEntry, type Entry } from "../../../raft/internal.js";
 import { encode } from "../../../runtime/index.js";
 import { clientActor, RunRecorder, type KvEntry, type RunRecord, type ServerFigures } from "../../../sim/internal.js";
-import { EntryKind } from "../../../service/index.js";
+import { EntryKind } from "../../../service/internal.js";
 import type { Edit } from "./bundles.js";
 
 /** Reads that do not wait for the barrier: they answer from whatever a server happens to hold. */

@@ -10,7 +10,7 @@ import {
   type NetMessage,
   type Process,
   type SimRuntime,
-} from "../../../sim/index.js";
+} from "../../../sim/internal.js";
 import { SEED } from "../../harness/runner/depth.js";
 
 function setUp(runtime: SimRuntime, conditions: Partial<LinkConditions> = {}) {

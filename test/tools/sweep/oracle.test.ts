@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import type { RaftEffect, RaftInput, RaftState } from "../../../raft/index.js";
+import type { RaftEffect, RaftInput, RaftState } from "../../../raft/internal.js";
 import type { Row, StoredState } from "../../../storage/index.js";
 import type { Invariant } from "../../../tools/sweep/invariant-list.js";
 import { Oracle } from "../../../tools/sweep/invariants/oracle.js";

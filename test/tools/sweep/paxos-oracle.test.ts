@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { Members, makeEntry, type Entry } from "../../../consensus/index.js";
-import type { PaxosEffect, PaxosInput, PaxosState, Vote } from "../../../paxos/index.js";
+import type { PaxosEffect, PaxosInput, PaxosState, Vote } from "../../../paxos/internal.js";
 import { SnapshotBlob } from "../../../runtime/index.js";
 import type { Row } from "../../../storage/index.js";
 import type { Invariant } from "../../../tools/sweep/invariant-list.js";

@@ -1,7 +1,7 @@
 // The wiring that a simulated bare server (a `KVServer` without a node around it) needs if the members change. A whole
 // node gets the same from its transport and its system group. An incarnation is the server on one disk.
 
-import type { KVServer } from "../../../kvraft/internal.js";
+import type { KVReplica } from "../../../kvraft/internal.js";
 import { Reconciler, resolveReplicaConfig, type DesiredMembers, type MemberOptions } from "../../../consensus/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { serverName, type Host, type Process } from "../../../sim/internal.js";
@@ -47,7 +47,7 @@ export function memberOptions(me: number, { machineOf }: MembersContext): Member
 }
 
 /** Runs the production reconciler for the rest of a boot. */
-export function reconcile({ clock, me }: Process, kv: KVServer, { desiredAt, onError, plan }: MembersContext): void {
+export function reconcile({ clock, me }: Process, kv: KVReplica, { desiredAt, onError, plan }: MembersContext): void {
   const reconciler = new Reconciler({
     log: kv.raft,
     clock,

@@ -1,4 +1,4 @@
-import type { KVServer } from "../../../kvraft/internal.js";
+import type { KVReplica } from "../../../kvraft/internal.js";
 import { Internal } from "../../../runtime/index.js";
 
 /**
@@ -8,7 +8,7 @@ import { Internal } from "../../../runtime/index.js";
 const WRITE_WEIGHT = 10_000;
 
 /** Makes a node overestimate the time to replay this server's log, so that a short run has early snapshots. */
-export function hastenEarlySnapshots(kv: KVServer | null): void {
+export function hastenEarlySnapshots(kv: KVReplica | null): void {
   if (kv === null) return;
   const counted = (): number => Reflect.get(Object.getPrototypeOf(kv), Internal.newCommands, kv);
   Object.defineProperty(kv, Internal.newCommands, { get: () => WRITE_WEIGHT * counted(), configurable: true });

@@ -5,7 +5,7 @@ import { Internal, type Steps } from "../../../runtime/index.js";
 import type { WriteContext, WriteOp } from "../../../kvraft/internal.js";
 import { stepsOfEntry, type ApplyContext, type LogPosition, type Replicated } from "../../../service/internal.js";
 import type { Results, Sessions } from "../../../service/internal.js";
-import { isShardCall, type GroupStore, type ShardCommand, type ShardServer } from "../../../shards/internal.js";
+import { isShardCall, type GroupStore, type ShardCommand, type NodeShardServer } from "../../../shards/internal.js";
 import type { KvEntry } from "../../../sim/internal.js";
 import type { WatchedState } from "../cluster/instrumentation.js";
 import type { KvMachine } from "../cluster/machine.js";
@@ -51,7 +51,7 @@ export class ReplicaReporter {
     };
   }
 
-  attach(server: ShardServer): void {
+  attach(server: NodeShardServer): void {
     this.#store = server.group;
     if (this.#restoredAt !== undefined) this.#onRestored(this.#restoredAt);
     this.#reportCommands(server.group);
@@ -96,7 +96,7 @@ export class ReplicaReporter {
     if (isShardCall(op)) this.#oracle.onCommand(this.#group, store, op, context, result);
   }
 
-  #reportLeadership({ raft }: ShardServer): void {
+  #reportLeadership({ raft }: NodeShardServer): void {
     let ledTerm = 0;
     raft.onStateChange(() => {
       const { isLeader, term } = raft.getState();

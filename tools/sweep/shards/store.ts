@@ -8,9 +8,15 @@
 import { forkRandom, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
-import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
+import type { KVReplica, KVServerOptions } from "../../../kvraft/internal.js";
 import { NO_LIMITS } from "../../../service/internal.js";
-import { GroupLeftError, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
+import {
+  GroupLeftError,
+  makeMapClerk,
+  makeRouter,
+  startShardServer,
+  type NodeShardServer,
+} from "../../../shards/internal.js";
 import type { ShardOptions } from "../../../shards/internal.js";
 import type { Link, SimRuntime } from "../../../sim/internal.js";
 import { engineOf } from "../cluster/engine.js";
@@ -251,7 +257,7 @@ export class ShardedStore {
   }
 
   /** Starts a shard server whose commands, entries and restores the oracle sees. */
-  #startServer(group: number, options: KVServerOptions, machine: KvMachine): KVServer {
+  #startServer(group: number, options: KVServerOptions, machine: KvMachine): KVReplica {
     const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
     const chaosLimits = planned?.[machine.number] ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = this.#isCalm ? NO_LIMITS : chaosLimits;
@@ -269,7 +275,7 @@ export class ShardedStore {
       // of revisions, so the replicas' histories may differ.
       limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },
       watch: (state) => watchOnMachine(reporter.wrap(state)),
-    });
+    }) as NodeShardServer;
     reporter.attach(server);
     return server;
   }

@@ -3,8 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { incrementOnCommit, makeClerk, OpKind, startKVServer } from "../../../../kvraft/index.js";
-import { facadeOf } from "../../../../kvraft/internal.js";
+import { incrementOnCommit, makeClerk, OpKind, startKVServer, facadeOf } from "../../../../kvraft/internal.js";
 import { Status } from "../../../../service/messages.js";
 import { shardOf } from "../../../../shards/index.js";
 import { ServiceCluster } from "../../../../tools/labs/clusters/service-cluster.js";

@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ENGINE_NAMES, VERIFY_INTERVAL_MS } from "../../../../server/config/settings.js";
 import { SnapshotBlob } from "../../../../runtime/index.js";
 import { openStore } from "../../../../server/index.js";
-import { EntryKind } from "../../../../service/index.js";
+import { EntryKind } from "../../../../service/internal.js";
 import { SimDisk, simulate } from "../../../../sim/index.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { SEED } from "../../../harness/runner/depth.js";

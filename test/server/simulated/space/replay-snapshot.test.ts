@@ -4,7 +4,7 @@
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { KvStore } from "../../../../kvraft/index.js";
+import { KvStore } from "../../../../kvraft/internal.js";
 import { Internal } from "../../../../runtime/index.js";
 import { openStore } from "../../../../server/index.js";
 import { Compaction } from "../../../../service/server/compaction.js";
