@@ -57,6 +57,8 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     maxWorkers: 2,
     provide: { limitMs: 180_000 },
   },
+  // These record the fixtures of test/stored/ that are missing. They mostly wait for elections and timeouts.
+  record: { include: ["test/**/*.record.ts"], provide: { limitMs: 300_000 } },
   // These need etcd's clients and programs that run on etcd. They often wait, but all at once would starve each other
   // as they start.
   etcd: {

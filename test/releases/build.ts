@@ -1,16 +1,14 @@
 import { execFile } from "node:child_process";
-import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, posix } from "node:path";
 
 import type * as Server from "../../server/index.js";
-import { CLUSTER_VERSION } from "../../service/versions.js";
 import type * as Cli from "../../tools/cli/main.js";
 import type { Outside } from "../../tools/cli/outside.js";
-import { releaseDirectory, RELEASES, type Release } from "../../tools/launcher/index.js";
+import { releaseDirectory, RELEASES } from "../../tools/launcher/index.js";
 import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
-import { byDepth } from "../harness/runner/depth.js";
 import { copyPackage, CURRENT_DIRECTORY, readManifest } from "./directories.js";
 
 /** A replacement in every file under `dist/` whose path matches `files`. */
@@ -19,9 +17,6 @@ export interface Damage {
   readonly from: RegExp | string;
   readonly to: string;
 }
-
-/** The module that exports the command's `main`. Its place differs between releases. */
-const MAIN_MODULES = ["dist/bundle/esm/main.js", "dist/tools/cli/kvraft.cjs", "dist/cli/kvraft.cjs"];
 
 /** A built package, reached only through `exports` and `bin` of its package.json, as a user reaches it. */
 export class Build {
@@ -42,18 +37,14 @@ export class Build {
     }
   }
 
-  static of(release: Release): Build {
-    return new Build(releaseDirectory(ROOT, release));
-  }
-
   /** Loads a module with Node's own loader, so that vitest does not transform it. */
   load(specifier: string): Record<string, unknown> {
     return createRequire(join(this.directory, "package.json"))(specifier) as Record<string, unknown>;
   }
 
-  /** The result has the current types, although an older client lacks some of their members. */
-  connect(options: Server.ClientOptions): Server.KvClient {
-    return (this.load("kvraft/server") as typeof Server).connect(options);
+  /** The exports of "kvraft/server", with their current types. */
+  get library(): typeof Server {
+    return this.load("kvraft/server") as typeof Server;
   }
 
   /** Runs the `kvraft` command. */
@@ -66,8 +57,7 @@ export class Build {
    * of commands.
    */
   async help(...words: readonly string[]): Promise<string> {
-    const file = MAIN_MODULES.map((path) => join(this.directory, path)).find((path) => existsSync(path))!;
-    const { main } = this.load(file) as typeof Cli;
+    const { main } = this.load(join(this.directory, "dist/bundle/esm/main.js")) as typeof Cli;
     let text = "";
     const outside = { out: (more: string) => void (text += more), err() {}, setExitCode() {}, env: {} };
     await main([...words, "--help"], outside as unknown as Outside);
@@ -102,39 +92,10 @@ export class Build {
 
 export const current = new Build(CURRENT_DIRECTORY);
 
-export const [
-  FORMAT_1,
-  FORMAT_2,
-  RELEASE_0_2,
-  RELEASE_0_3,
-  RELEASE_0_4,
-  RELEASE_0_5,
-  RELEASE_0_6,
-  RELEASE_0_7,
-  RELEASE_0_8,
-  RELEASE_0_9,
-  RELEASE_0_10,
-  RELEASE_0_11,
-  RELEASE_0_12,
-  RELEASE_0_13,
-] = RELEASES;
-/** The releases that have shards and online backups. */
-export const SINCE_0_2 = RELEASES.slice(RELEASES.indexOf(RELEASE_0_2));
 export const LATEST = RELEASES.at(-1)!;
-export const latest = Build.of(LATEST);
+export const latest = new Build(releaseDirectory(ROOT, LATEST));
 
-/** Whether a cluster of this release rises to a higher cluster version when it is upgraded. */
-export const isBehind = ({ clusterVersion }: Release): boolean => clusterVersion < CLUSTER_VERSION;
-
-/**
- * Chooses the releases whose nodes run beside current ones, from those that have the tested feature, oldest first. A
- * shallow run takes the oldest and the latest, so that its cost does not grow with each release.
- */
-export function toMixWith(releases: readonly Release[]): readonly Release[] {
-  return byDepth([...new Set([releases[0], releases.at(-1)!])], releases);
-}
-
-/** Leaves the build no protocol version in common with any release. */
+/** Leaves the build no protocol version in common with the release. */
 export const OTHER_PROTOCOL: Damage = { files: /\.js$/, from: /(const \w*PROTOCOL\w* = )\d+/g, to: "$1999" };
 
 export interface Outcome {

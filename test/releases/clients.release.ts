@@ -2,30 +2,13 @@ import { dirname, join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import type { EngineName } from "../../server/config/settings.js";
-import { connect, countKeys, type KvClient } from "../../server/index.js";
-import { RELEASES } from "../../tools/launcher/index.js";
+import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
+import { countKeys, type KvClient } from "../../server/index.js";
 import { scratch } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
-import {
-  Build,
-  current,
-  FORMAT_2,
-  latest,
-  OTHER_PROTOCOL,
-  RELEASE_0_2,
-  RELEASE_0_3,
-  RELEASE_0_4,
-  RELEASE_0_5,
-  RELEASE_0_6,
-  RELEASE_0_7,
-  RELEASE_0_8,
-  RELEASE_0_9,
-  RELEASE_0_10,
-  RELEASE_0_11,
-  RELEASE_0_12,
-  RELEASE_0_13,
-} from "./build.js";
+import { useSample, writeSample } from "../stored/sample.js";
+import { expectView, readView } from "../stored/view.js";
+import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
 import {
   awaitClusterVersion,
   codeOf,
@@ -38,21 +21,12 @@ import {
   takeSnapshots,
   WAIT_MS,
 } from "./cluster.js";
-import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 
-/** These calls work from cluster version 3 on, and are refused below it. */
-async function checkCallsOfVersion3(client: KvClient): Promise<void> {
-  const { clerk } = client;
-  const { clusterVersion = 1 } = (await statuses(client))[0]!;
+async function checkTtlCalls({ clerk }: KvClient): Promise<void> {
   for (const key of ["ttl/a", "ttl/b"]) await clerk.put(key, "value", LIMIT);
-  const touch = () => clerk.touch("ttl/a", 600_000, LIMIT);
-  const list = () => clerk.list("ttl/", { ...LIMIT, reverse: true, withTtl: true });
-  if (clusterVersion < 3) {
-    expect([await codeOf(touch()), await codeOf(list())]).toEqual(["VERSION_TOO_LOW", "VERSION_TOO_LOW"]);
-    return;
-  }
-  await touch();
-  expect((await list()).entries).toMatchObject([{ key: "ttl/b" }, { key: "ttl/a", remainingMs: expect.any(Number) }]);
+  await clerk.touch("ttl/a", 600_000, LIMIT);
+  const { entries } = await clerk.list("ttl/", { ...LIMIT, reverse: true, withTtl: true });
+  expect(entries).toMatchObject([{ key: "ttl/b" }, { key: "ttl/a", remainingMs: expect.any(Number) }]);
 }
 
 /** Each read must see the pending writes before it, and no later one. */
@@ -71,7 +45,7 @@ async function checkPopularKey({ clerk }: KvClient): Promise<void> {
 async function checkCount(client: KvClient, native: KvClient): Promise<void> {
   const keys = Array.from({ length: 1200 }, (_, i) => `count/${1000 + i}/`.padEnd(1000, "k"));
   await Promise.all(keys.map((key) => client.clerk.put(key, "", LIMIT)));
-  for (const { clerk } of "scan" in native.clerk ? [client, native] : [client]) {
+  for (const { clerk } of [client, native]) {
     expect(await countKeys(clerk, "count/", LIMIT)).toBe(keys.length);
     expect(await countKeys(clerk, "count/", { ...LIMIT, from: keys[2], before: keys[7] })).toBe(5);
   }
@@ -85,17 +59,15 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   const client = cluster.clientOf(clientBuild);
   const native = cluster.clientOf(nodeBuild);
   await client.ready(LIMIT);
-  if (nodeBuild === current) await awaitClusterVersion(native);
+  await awaitClusterVersion(native);
 
-  const release = RELEASES.find((each) => Build.of(each).directory === nodeBuild.directory);
-  const writer = release === FORMAT_2 ? undefined : clientBuild;
-  const sample = await writeSample(client.clerk, "sample/", writer, release?.clusterVersion);
+  const sample = await writeSample(client.clerk, "sample/", clientBuild.library);
   const [older, newer] = clientBuild === current ? [native, client] : [client, native];
-  await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
+  await expectView(newer.clerk, sample, await readView(older.clerk, sample));
   await useSample(client.clerk, sample);
-  if (clientBuild === current) await checkPopularKey(client);
-  if (clientBuild === current) await checkCount(client, native);
-  if ("touch" in client.clerk) await checkCallsOfVersion3(client);
+  await checkPopularKey(client);
+  await checkCount(client, native);
+  await checkTtlCalls(client);
   for (const id of cluster.ids) await makeLeader(client, id);
   await takeSnapshots(client, cluster.ids);
 
@@ -110,71 +82,25 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await cluster.awaitStatus(clientBuild);
 }
 
-// A client does not know the engine, so each release meets one engine in each role.
-test.each([
-  [FORMAT_2.name, "raft", FORMAT_2],
-  [RELEASE_0_2.name, "paxos", RELEASE_0_2],
-  [RELEASE_0_3.name, "raft", RELEASE_0_3],
-  [RELEASE_0_4.name, "paxos", RELEASE_0_4],
-  [RELEASE_0_5.name, "raft", RELEASE_0_5],
-  [RELEASE_0_6.name, "paxos", RELEASE_0_6],
-  [RELEASE_0_7.name, "raft", RELEASE_0_7],
-  [RELEASE_0_8.name, "paxos", RELEASE_0_8],
-  [RELEASE_0_9.name, "raft", RELEASE_0_9],
-  [RELEASE_0_10.name, "paxos", RELEASE_0_10],
-  [RELEASE_0_11.name, "raft", RELEASE_0_11],
-  [RELEASE_0_12.name, "paxos", RELEASE_0_12],
-  [RELEASE_0_13.name, "raft", RELEASE_0_13],
-] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
-  checkClient(Build.of(release), current, engine),
+test.each(ENGINE_NAMES)("a client of the latest release works with current nodes (%s)", (engine) =>
+  checkClient(latest, current, engine),
 );
 
-test.each([
-  [FORMAT_2.name, "paxos", FORMAT_2],
-  [RELEASE_0_2.name, "raft", RELEASE_0_2],
-  [RELEASE_0_3.name, "paxos", RELEASE_0_3],
-  [RELEASE_0_4.name, "raft", RELEASE_0_4],
-  [RELEASE_0_5.name, "paxos", RELEASE_0_5],
-  [RELEASE_0_6.name, "raft", RELEASE_0_6],
-  [RELEASE_0_7.name, "paxos", RELEASE_0_7],
-  [RELEASE_0_8.name, "raft", RELEASE_0_8],
-  [RELEASE_0_9.name, "paxos", RELEASE_0_9],
-  [RELEASE_0_10.name, "raft", RELEASE_0_10],
-  [RELEASE_0_11.name, "paxos", RELEASE_0_11],
-  [RELEASE_0_12.name, "raft", RELEASE_0_12],
-  [RELEASE_0_13.name, "paxos", RELEASE_0_13],
-] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
-  checkClient(current, Build.of(release), engine),
+test.each(ENGINE_NAMES)("the current client works with nodes of the latest release (%s)", (engine) =>
+  checkClient(current, latest, engine),
 );
 
 test("the check fails if the nodes refuse the release's protocol", async () => {
   await expect(checkClient(latest, current.damaged(OTHER_PROTOCOL), "raft")).rejects.toThrow("protocol version");
 });
 
-test("a client without ids works with a mixed cluster, whichever node leads", async () => {
-  const cluster = await MixedCluster.create({ engine: "raft", secret: SECRET });
-  // Nodes of this release neither list the members nor forward calls.
-  await cluster.startWith(Build.of(FORMAT_2));
-  const nodes = cluster.nodes.map(({ host, port }) => `${host}:${port}`);
-  await using client = connect(nodes, { secret: SECRET });
-  await client.clerk.put("k", "", LIMIT);
-  await cluster.restartWith(1, current);
-  for (const id of cluster.ids) {
-    await makeLeader(client, id);
-    await client.clerk.append("k", String(id), LIMIT);
-  }
-  expect(await client.clerk.get("k", LIMIT)).toBe(cluster.ids.join(""));
-});
-
-// Clients of 0.1.0 do not tell restored clusters apart, and later ones than 0.2.0 recognize a trial by themselves.
-test("a client of 0.2.0 follows its upgraded cluster through a real restore, but not into a trial", async () => {
-  const released = Build.of(RELEASE_0_2);
+test("a client of the latest release follows its upgraded cluster through a real restore, but not into a trial", async () => {
   const cluster = await MixedCluster.create({ engine: "paxos", secret: SECRET }, FEW_NODES);
-  await cluster.startWith(released);
-  const admin = cluster.clientOf(released);
+  await cluster.startWith(latest);
+  const admin = cluster.clientOf(latest);
   const key = "restored";
   const secret = (await admin.users.set("app", { read: [key], write: [key] }, LIMIT))!;
-  const old = cluster.clientOf(released, { secret });
+  const old = cluster.clientOf(latest, { secret });
   await old.clerk.put(key, "first", LIMIT);
   await cluster.kill(...cluster.ids);
   await cluster.startWith(current);
@@ -201,12 +127,10 @@ test("a client of 0.2.0 follows its upgraded cluster through a real restore, but
   await restore("--trial");
   const tester = cluster.clientOf(current);
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
-  // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old
-  // client.
   await until(WAIT_MS, "the old client reports the trial", async () => {
     const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
-    expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);
-    return old.whyNot().includes("belongs to a trial restore");
+    expect(await Promise.all(calls.map(codeOf))).not.toContain("ok");
+    return /trial|another cluster/.test(old.whyNot());
   });
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
   await tester.close();

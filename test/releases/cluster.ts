@@ -2,30 +2,24 @@ import { onTestFinished } from "vitest";
 
 import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/versions.js";
-import type { ProgramOptions } from "../../tools/launcher/index.js";
 import { addresses, freePorts } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
-import { Build, current, FORMAT_1 } from "./build.js";
+import { LIMIT, WAIT_MS } from "../stored/view.js";
+import { current, latest, type Build } from "./build.js";
 
-/** Only a failing test waits this long. */
-export const WAIT_MS = 40_000;
-export const LIMIT = { timeoutMs: WAIT_MS };
+export { codeOf, LIMIT, WAIT_MS } from "../stored/view.js";
+
 export const SECRET = "the secret of the release tests";
 /** The size of a cluster that needs a leader and a follower, but no majority while a node is down. */
 export const FEW_NODES = byDepth(2, 3);
 
-/**
- * The election timeout and the heartbeat interval, by the names that every release knows. Heartbeats are most of an
- * idle node's work.
- */
-const TIMING = { timeout: 750, learningInterval: 250 };
+/** Heartbeats are most of an idle node's work. */
+const TIMING = { electionTimeout: 750, heartbeatInterval: 250 };
 
 /** A cluster of processes, each of which may run another build. */
 export class MixedCluster extends ProcessCluster {
-  /** The Node executable of the nodes that start from now on. */
-  execPath = process.execPath;
   #secret: NodeConfig["secret"];
   #httpPorts: readonly number[] = [];
   readonly #clients: KvClient[] = [];
@@ -44,22 +38,16 @@ export class MixedCluster extends ProcessCluster {
     return cluster;
   }
 
-  /** Starts two nodes in the middle of an upgrade: node 1 runs the current build, and node 2 still runs `old`. */
-  static async halfUpgraded(old: Build): Promise<MixedCluster> {
+  /** Starts two nodes in the middle of an upgrade: node 1 runs the current build, and node 2 the latest release. */
+  static async halfUpgraded(): Promise<MixedCluster> {
     const cluster = await MixedCluster.create({}, 2);
-    await cluster.startWith(old);
+    await cluster.startWith(latest);
     await cluster.restartWith(1, current);
     return cluster;
   }
 
   protected override argumentsOf(id: number): readonly string[] {
     return [...super.argumentsOf(id), "--http-port", String(this.#httpPorts[id - 1])];
-  }
-
-  protected override optionsOf(id: number): Partial<ProgramOptions> {
-    if (this.execPath === process.execPath) return super.optionsOf(id);
-    // A starter gets the whole command as its arguments, and this one replaces the first.
-    return { ...super.optionsOf(id), starter: ["sh", "-c", 'shift; exec "$0" "$@"', this.execPath] };
   }
 
   /** Sends a GET request to the node's HTTP server. */
@@ -86,10 +74,8 @@ export class MixedCluster extends ProcessCluster {
   /** Returns a client of that build, which is closed after the test. */
   clientOf(build: Build, options: Partial<ClientOptions> = {}): KvClient {
     const secret = this.#secret === undefined ? {} : { secret: this.#secret };
-    // By default a client gives up on its first connection after a few seconds. The first release waits for ever, and
-    // has no such option.
-    const timeout = build.directory === Build.of(FORMAT_1).directory ? {} : { connectTimeoutMs: WAIT_MS };
-    const client = build.connect({ nodes: this.nodes, ...secret, ...timeout, ...options });
+    // By default a client gives up on its first connection after a few seconds.
+    const client = build.library.connect({ nodes: this.nodes, ...secret, connectTimeoutMs: WAIT_MS, ...options });
     this.#clients.push(client);
     return client;
   }
@@ -126,7 +112,7 @@ export async function retry(what: string, attempt: () => Promise<unknown>): Prom
   });
 }
 
-/** Retries, because the clients and nodes of earlier releases give up on a target that is slow or still catching up. */
+/** Retries, because a transfer gives up on a target that is slow or still catching up. */
 export function makeLeader(client: KvClient, id: number): Promise<void> {
   return retry(`node ${id} leads`, async () => {
     const leader = await client.transferLeadership(id, { timeoutMs: 5000 });
@@ -154,19 +140,9 @@ export async function takeSnapshots(client: KvClient, ids: readonly number[]): P
   await until(WAIT_MS, "the snapshots are saved", areSaved);
 }
 
-/**
- * Resolves once all nodes are at this cluster version, which by default is the newest. Nodes of 0.1.0 report none, and
- * have 1.
- */
-export async function awaitClusterVersion(client: KvClient, version = CLUSTER_VERSION): Promise<void> {
-  const areThere = async () => (await statuses(client)).every(({ clusterVersion = 1 }) => clusterVersion === version);
-  await until(WAIT_MS, `all nodes are at cluster version ${version}`, areThere);
-}
-
-/** Resolves to the code of the error, or to "ok". */
-export function codeOf(call: Promise<unknown>): Promise<string> {
-  return call.then(
-    () => "ok",
-    (error: Error & { code?: string }) => error.code ?? error.message,
-  );
+/** Resolves once all nodes are at the newest cluster version. */
+export async function awaitClusterVersion(client: KvClient): Promise<void> {
+  const areThere = async () =>
+    (await statuses(client)).every(({ clusterVersion }) => clusterVersion === CLUSTER_VERSION);
+  await until(WAIT_MS, `all nodes are at cluster version ${CLUSTER_VERSION}`, areThere);
 }

@@ -1,20 +1,20 @@
-// Clients size their requests and take turns on a key by themselves, so both must work beside earlier releases.
+// Clients size their requests and take turns on a key by themselves, so both must work beside the latest release.
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { connect } from "../../server/index.js";
 import { MAX_REQUEST_BYTES, SendWindow } from "../../service/client/send-window.js";
-import { Build, current, RELEASE_0_11, SINCE_0_2, toMixWith } from "./build.js";
+import { current, latest } from "./build.js";
 import { FEW_NODES, LIMIT, MixedCluster } from "./cluster.js";
 
-describe.each(toMixWith(SINCE_0_2))("the largest requests, to nodes of $name with a small maxValueBytes", (release) => {
+describe("the largest requests, to nodes of the latest release with a small maxValueBytes", () => {
   async function connectToRelease() {
     // On a busy machine the requests would stay small.
     vi.spyOn(SendWindow.prototype, "requestBytes", "get").mockReturnValue(MAX_REQUEST_BYTES);
     onTestFinished(() => void vi.restoreAllMocks());
     const cluster = await MixedCluster.create({ maxValueBytes: 1024 }, FEW_NODES);
-    await cluster.startWith(Build.of(release));
+    await cluster.startWith(latest);
     return connect({ nodes: cluster.nodes });
   }
 
@@ -30,7 +30,6 @@ describe.each(toMixWith(SINCE_0_2))("the largest requests, to nodes of $name wit
     expect(entries).toMatchObject(pages);
   });
 
-  // Nodes before 0.11.0 hang up on a request with more than 65,536 values, and each of these writes has several.
   test("carry a burst of transactions with many tiny writes", async () => {
     await using client = await connectToRelease();
     const tag = (id: number) =>
@@ -44,8 +43,8 @@ describe.each(toMixWith(SINCE_0_2))("the largest requests, to nodes of $name wit
 });
 
 test.each([
-  ["the current build", "0.11.0", current, Build.of(RELEASE_0_11)],
-  ["0.11.0", "the current build", Build.of(RELEASE_0_11), current],
+  ["the current build", "the latest release", current, latest],
+  ["the latest release", "the current build", latest, current],
 ])("a reading transaction of %s commits among overwriters of %s", async (_, __, readerBuild, overwriterBuild) => {
   const cluster = await MixedCluster.create({}, 1);
   await cluster.startWith(current);

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 
 import { freePorts } from "../harness/process/nodes.js";
-import { Build, current, RELEASE_0_13 } from "./build.js";
+import { current, latest, type Build } from "./build.js";
 import { MixedCluster, retry } from "./cluster.js";
 
 /** Begins a cluster of two nodes. `ids` resolves to the distinct cluster ids that they report. */
@@ -23,8 +23,7 @@ async function begin(build: Build) {
 }
 
 test("an upgrade keeps a cluster's etcd id, and a rollback changes that of a new cluster until the next upgrade", async () => {
-  const old = Build.of(RELEASE_0_13);
-  const existing = await begin(old);
+  const existing = await begin(latest);
   const idByName = await existing.ids();
   for (const id of existing.cluster.ids) {
     await existing.cluster.restartWith(id, current);
@@ -35,7 +34,7 @@ test("an upgrade keeps a cluster's etcd id, and a rollback changes that of a new
   const ownId = await ids();
   expect(ownId).toHaveLength(1);
   expect(ownId).not.toEqual(idByName);
-  for (const id of cluster.ids) await cluster.restartWith(id, old);
+  for (const id of cluster.ids) await cluster.restartWith(id, latest);
   expect(await ids()).toEqual(idByName);
   for (const id of cluster.ids) await cluster.restartWith(id, current);
   expect(await ids()).toEqual(ownId);

@@ -7,23 +7,21 @@ import { expect, test } from "vitest";
 
 import type * as Server from "../../server/index.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Build, current, RELEASE_0_5 } from "./build.js";
+import { current, latest, type Build } from "./build.js";
 
 /** So many writes make `close` replace the log with a snapshot. */
 const KEYS = 5000;
 
-const open = (build: Build, dataDir: string): Promise<Server.Store> =>
-  (build.load("kvraft/server") as typeof Server).openStore({ dataDir });
+const open = (build: Build, dataDir: string): Promise<Server.Store> => build.library.openStore({ dataDir });
 
 test.each(["no ignore file", "the user's ignore file"])(
-  "a tracked store with %s is whole in each commit under this build, 0.5.0 and this build again",
+  "a tracked store with %s is whole in each commit under this build, the latest release and this build again",
   async (kind) => {
     const project = scratch();
     const dataDir = join(project, "data");
     const git = (...args: string[]): Buffer =>
       execFileSync("git", ["-c", "user.name=test", "-c", "user.email=test@example.com", ...args], { cwd: project });
-    const previous = Build.of(RELEASE_0_5);
-    await (await open(previous, dataDir)).close();
+    await (await open(latest, dataDir)).close();
     if (kind === "no ignore file") {
       rmSync(join(dataDir, ".gitignore"));
     } else {
@@ -32,7 +30,7 @@ test.each(["no ignore file", "the user's ignore file"])(
     git("init", "--quiet");
     git("add", "--all");
 
-    for (const [round, build] of [current, previous, current].entries()) {
+    for (const [round, build] of [current, latest, current].entries()) {
       const files = (): string => readdirSync(join(dataDir, "node-1/kv")).join();
       const before = files();
       // The commit must have new files, and `close` may skip its snapshot on a busy disk.

@@ -12,8 +12,8 @@ const MAX_KEYS = 20;
 test("both releases take turns at a job in a full store, and run each period once", async () => {
   const cluster = await MixedCluster.create({ maxKeys: MAX_KEYS }, 3);
   await cluster.startWith(latest);
-  await using older = latest.connect({ nodes: cluster.nodes });
-  await using newer = current.connect({ nodes: cluster.nodes });
+  await using older = latest.library.connect({ nodes: cluster.nodes });
+  await using newer = current.library.connect({ nodes: cluster.nodes });
   for (let i = 0; i < MAX_KEYS; i++) await older.clerk.put(`events/${i}`, "", LIMIT);
   await cluster.restartWith(1, current);
   await makeLeader(newer, 1);

@@ -1,4 +1,4 @@
-// The directory lock beside 0.9.0, which writes no record, and 0.10.0, whose records are empty.
+// The directory lock beside the latest release.
 
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -17,9 +17,9 @@ import {
   type PlaceModel,
 } from "../harness/process/places.js";
 import { sharer } from "../harness/process/sharers.js";
-import { Build, current, RELEASE_0_10, RELEASE_0_9 } from "./build.js";
+import { current, latest } from "./build.js";
 
-const BUILDS = { "0.9.0": Build.of(RELEASE_0_9), "0.10.0": Build.of(RELEASE_0_10), current };
+const BUILDS = { latest, current };
 type Name = keyof typeof BUILDS;
 
 let dataDir: string;
@@ -40,10 +40,8 @@ async function start(name: Name, nth: number, place: PlaceModel = {}) {
 }
 
 test.for<[Name, Name]>([
-  ["0.9.0", "current"],
-  ["current", "0.9.0"],
-  ["0.10.0", "current"],
-  ["current", "0.10.0"],
+  ["latest", "current"],
+  ["current", "latest"],
 ])("%s keeps out %s, and after a crash each follows the other without a wait", async ([first, second]) => {
   const waits = countWaits(dataDir);
   const owner = await start(first, 1);
@@ -55,9 +53,9 @@ test.for<[Name, Name]>([
 });
 
 test.for<[Name, string, Name, PlaceModel, PlaceModel]>([
-  ["0.10.0", "under another kernel", "current", OTHER_KERNEL, { sockets: "refusing" }],
-  ["current", "under another kernel", "0.10.0", OTHER_KERNEL, { sockets: "refusing" }],
-  ["0.10.0", "in a sandbox", "current", SANDBOX, OUTSIDE_SANDBOX],
+  ["latest", "under another kernel", "current", OTHER_KERNEL, { sockets: "refusing" }],
+  ["current", "under another kernel", "latest", OTHER_KERNEL, { sockets: "refusing" }],
+  ["latest", "in a sandbox", "current", SANDBOX, OUTSIDE_SANDBOX],
 ])("%s %s answers %s, which waits once after a crash", async ([first, , second, there, here]) => {
   const owner = await start(first, 1, there);
   await expect(start(second, 2, here)).rejects.toThrow(`in use by process ${owner.pid} on linux`);
@@ -65,12 +63,4 @@ test.for<[Name, string, Name, PlaceModel, PlaceModel]>([
   const waits = countWaits(dataDir);
   await start(second, 2, here);
   expect(waits()).toBe(1);
-});
-
-test("after a reboot, the record that 0.9.0 has left behind causes no wait", async () => {
-  const waits = countWaits(dataDir);
-  await (await start("current", 1, { bootId: "earlier", type: "ext4" })).kill();
-  await (await start("0.9.0", 2)).kill();
-  await start("current", 3, { type: "ext4" });
-  expect(waits()).toBe(0);
 });

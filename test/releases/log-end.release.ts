@@ -1,22 +1,14 @@
-// A clean stop records where the log ends. Releases before 0.12.0 must ignore that record, and it must not refuse what
-// they have written since. Later ones must honour it.
-import { readdirSync, readFileSync, truncateSync } from "node:fs";
+// A clean stop records where the log ends, and both builds honour the record of the other.
+import { readFileSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { RELEASES } from "../../tools/launcher/index.js";
-import { Build, current, RELEASE_0_3, RELEASE_0_11 } from "./build.js";
+import { current, latest, type Build } from "./build.js";
 import { LIMIT, MixedCluster } from "./cluster.js";
 
 /** Lets one node of that build write a key, stops it cleanly, and returns the values of the given keys. */
-async function runOnce(
-  cluster: MixedCluster,
-  { build, settings },
-  key: string,
-  wanted: string[] = [],
-): Promise<string[]> {
-  cluster.configure(1, settings);
+async function runOnce(cluster: MixedCluster, build: Build, key: string, wanted: string[] = []): Promise<string[]> {
   await cluster.startWith(build);
   const { clerk } = cluster.clientOf(build);
   await clerk.put(key, `value of ${key}`, LIMIT);
@@ -32,28 +24,16 @@ function cutAt(cluster: MixedCluster, text: string): void {
 }
 
 const LONG_KEY = "long".repeat(1000);
-const SINCE_FORMAT_2 = RELEASES.filter(({ dataFormat }) => dataFormat >= 2);
 
-test.each(SINCE_FORMAT_2)("$name and this build take turns on a store, also after its log was cut", async (release) => {
-  const old = { build: Build.of(release), settings: {} };
-  const held = { build: current, settings: { maxClusterVersion: release.clusterVersion } };
+test("the latest release and this build take turns on a store, and refuse it once its log was cut", async () => {
   const cluster = await MixedCluster.create({}, 1);
-  await runOnce(cluster, old, "first");
-  await runOnce(cluster, held, "second");
-  expect(await runOnce(cluster, old, "third", ["second"])).toEqual(["value of second"]);
+  await runOnce(cluster, latest, "first");
+  await runOnce(cluster, current, "second");
+  expect(await runOnce(cluster, latest, "third", ["second"])).toEqual(["value of second"]);
 
-  await runOnce(cluster, held, LONG_KEY);
-  // If the cut takes a term along, the old release reuses that term. Releases before 0.3.0 leave no other trace.
-  if (RELEASES.indexOf(release) >= RELEASES.indexOf(RELEASE_0_3)) await runOnce(cluster, held, "lost");
+  await runOnce(cluster, current, LONG_KEY);
+  await runOnce(cluster, current, "lost");
   cutAt(cluster, LONG_KEY);
   expect((await current.run("inspect", cluster.dataOf(1))).stdout).toMatch(/NOT USABLE.*at the last clean stop/);
-  if (RELEASES.indexOf(release) > RELEASES.indexOf(RELEASE_0_11)) {
-    await expect(runOnce(cluster, old, "fourth")).rejects.toThrow(/CORRUPT_LOG.*at the last clean stop/);
-    return;
-  }
-  await runOnce(cluster, old, "fourth");
-
-  const values = await runOnce(cluster, held, "fifth", ["first", "second", "third", "fourth", "lost"]);
-  expect(values).toEqual(["value of first", "value of second", "value of third", "value of fourth", ""]);
-  expect(readdirSync(cluster.dataOf(1)).filter((name) => name.startsWith("damaged-"))).toEqual([]);
+  await expect(runOnce(cluster, latest, "fourth")).rejects.toThrow(/CORRUPT_LOG.*at the last clean stop/);
 });

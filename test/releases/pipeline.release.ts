@@ -5,14 +5,13 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../server/index.js";
 import { Pipeline } from "../../service/client/pipeline.js";
 import { MAX_REQUEST_BYTES, SendWindow } from "../../service/client/send-window.js";
-import { Build, LATEST, RELEASE_0_2, RELEASE_0_5 } from "./build.js";
 import { LIMIT, makeLeader, MixedCluster } from "./cluster.js";
 
-test("a node of 0.5.0 applies pipelined writes, and takes over from a leader that has some in flight", async () => {
+test("a node of the latest release applies pipelined writes, and takes over from a leader that has some in flight", async () => {
   vi.spyOn(SendWindow.prototype, "isLinkLong", "get").mockReturnValue(true);
   const pushed = vi.spyOn(Pipeline.prototype, "push");
   onTestFinished(() => void vi.restoreAllMocks());
-  const cluster = await MixedCluster.halfUpgraded(Build.of(RELEASE_0_5));
+  const cluster = await MixedCluster.halfUpgraded();
   await using client = connect({ nodes: cluster.nodes });
   await makeLeader(client, 1);
 
@@ -35,13 +34,13 @@ test("a node of 0.5.0 applies pipelined writes, and takes over from a leader tha
   expect(entries.map(({ version, modified }) => [version, modified])).toEqual(puts.map((_, i) => [1, first + i]));
 });
 
-test.each([RELEASE_0_2, LATEST])("a leader of $name takes grown requests, and a follower of it too", async (old) => {
+test("a leader of the latest release takes grown requests, and a follower of it too", async () => {
   // On busy cores, the client would otherwise pipeline its writes, or find the link too slow for larger requests.
   vi.spyOn(SendWindow.prototype, "isLinkLong", "get").mockReturnValue(false);
   vi.spyOn(SendWindow.prototype, "requestBytes", "get").mockReturnValue(MAX_REQUEST_BYTES);
   const samples = vi.spyOn(SendWindow.prototype, "sample");
   onTestFinished(() => void vi.restoreAllMocks());
-  const cluster = await MixedCluster.halfUpgraded(Build.of(old));
+  const cluster = await MixedCluster.halfUpgraded();
   await using client = connect({ nodes: cluster.nodes });
 
   for (const leader of [2, 1]) {

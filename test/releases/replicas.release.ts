@@ -1,27 +1,23 @@
 // In a mixed cluster both releases apply the same log. This feeds random commands to both stores and compares every
-// result.
+// result. It does so at each cluster version, because a store also replays the logs of earlier ones.
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
-import { QueryKind, type Query } from "../../kvraft/internal.js";
+import { KvStore, OpKind, QueryKind, type Query, type WriteOp } from "../../kvraft/internal.js";
 import { Internal, SeededRandom } from "../../runtime/index.js";
-import { COMPATIBLE_RELEASES, type Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
-import { Build, FORMAT_2 } from "./build.js";
-import { contentsFor } from "./contents.js";
-import { RandomCommands } from "./random-commands.js";
+import { RandomCommands } from "../stored/random-commands.js";
+import { latest, LATEST } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
-function releasedStore(release: Release): KvStore {
-  const build = Build.of(release);
-  const exported = build.load(join(build.directory, "dist/kvraft/index.js")) as { KvStore: typeof KvStore };
+function releasedStore(): KvStore {
+  const exported = latest.load(join(latest.directory, "dist/kvraft/index.js")) as { KvStore: typeof KvStore };
   return new exported.KvStore();
 }
 
@@ -43,29 +39,22 @@ function answerOf(store: KvStore, query: Query): unknown {
   return [revision, [...rows, ...rest[1]], rest[2]];
 }
 
-/** Up to release 0.7.0, a keys-only page with a limit of 1 has no total. */
-function withoutCount(query: Query, answer: unknown[]): unknown {
-  const [kind, , , , limit, keysOnly] = query;
-  if (kind !== QueryKind.list || limit !== 1 || !keysOnly) return answer;
-  const [revision, rows, more, , ...rest] = answer;
-  return [revision, rows, more, ...rest];
-}
-
 /** The title shows the case's own seed, which also chooses its limits. TEST_SEED shifts all of them. */
 const randomOf = (seed: number): SeededRandom => new SeededRandom(SEED - 1 + seed);
 
-const withSeeds = (releases: readonly Release[], ...seeds: number[]) =>
-  releases.flatMap((release) => seeds.map((seed) => [release.name, seed, release] as const));
+const VERSIONS = Array.from({ length: LATEST.clusterVersion }, (_, i) => i + 1);
+const WITH_DIGESTS = VERSIONS.filter((version) => version >= 3);
 
-const WITH_DIGESTS = COMPATIBLE_RELEASES.filter(({ clusterVersion }) => clusterVersion >= 3);
+const withSeeds = (versions: readonly number[], ...seeds: number[]) =>
+  versions.flatMap((version) => seeds.map((seed) => [version, seed] as const));
 
-test.each([...withSeeds([FORMAT_2], 4, 6), ...withSeeds(COMPATIBLE_RELEASES, 2, 3)])(
-  "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
-  async (_, seed, release) => {
+test.each([...withSeeds([1], 4, 6), ...withSeeds(VERSIONS, 2, 3)])(
+  "both stores stay equal at cluster version %i (seed %i)",
+  async (rules, seed) => {
     const random = randomOf(seed);
-    const stores = [releasedStore(release), new KvStore()] as const;
-    // From 0.2.0 on, a server lets its store defer work.
-    // Releases have their hooks on the store itself.
+    const stores = [releasedStore(), new KvStore()] as const;
+    // A server lets its store defer work.
+    // The release has its hooks on the store itself.
     for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
     const limits = {
       valueBytes: 200,
@@ -76,14 +65,14 @@ test.each([...withSeeds([FORMAT_2], 4, 6), ...withSeeds(COMPATIBLE_RELEASES, 2, 
     const rounds = byDepth(150, 1500);
     for (let round = 1; round <= rounds; round++) {
       for (const op of randomWrites(random)) {
-        const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+        const [was, is] = stores.map((store) => store.apply(op, { rules, limits }));
         expectEqual(is, was, op);
       }
       const query = randomQuery(random, stores[0].revision, false);
       // An ended lease shows its terms until the replica has collected it, which each does at its own pace.
       const [kind, key] = query;
       const mayHaveEnded = kind === QueryKind.entry && stores[0].query([kind, key, 0]).length === 2;
-      const compared = (answer) => (mayHaveEnded ? answer.slice(0, 2) : withoutCount(query, answer));
+      const compared = (answer) => (mayHaveEnded ? answer.slice(0, 2) : answer);
       expectEqual(compared(answerOf(stores[1], query)), compared(stores[0].query(query)), query);
       if (random.next() < 0.05) for (const store of stores) store.work?.();
       if (round % (rounds / 3) !== 0) continue;
@@ -95,16 +84,16 @@ test.each([...withSeeds([FORMAT_2], 4, 6), ...withSeeds(COMPATIBLE_RELEASES, 2, 
   },
 );
 
-test.each(withSeeds(COMPATIBLE_RELEASES, 1, 2))(
-  "keys of all planes have the order and size that %s gives them (seed %i)",
-  async (_, seed, release) => {
+test.each(withSeeds(VERSIONS, 1, 2))(
+  "keys of all planes have the same order and size at cluster version %i (seed %i)",
+  async (rules, seed) => {
     const random = randomOf(seed);
-    const stores = [releasedStore(release), new KvStore()] as const;
+    const stores = [releasedStore(), new KvStore()] as const;
     const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
     const rounds = byDepth(120, 600);
     for (let round = 1; round <= rounds; round++) {
       for (const op of randomKeyWrites(random)) {
-        const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+        const [was, is] = stores.map((store) => store.apply(op, { rules, limits }));
         expectEqual(is, was, op);
       }
       const query = randomKeyQuery(random, stores[0].revision);
@@ -121,10 +110,10 @@ test.each(withSeeds(COMPATIBLE_RELEASES, 1, 2))(
 );
 
 test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
-  "%s and the current store agree on TTLs, digests and a full heap (seed %i)",
-  async (_, seed, release) => {
+  "both stores agree on TTLs, digests and a full heap at cluster version %i (seed %i)",
+  async (rules, seed) => {
     const random = randomOf(seed);
-    const stores = [releasedStore(release), new KvStore()] as const;
+    const stores = [releasedStore(), new KvStore()] as const;
     for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
     const limits = { valueBytes: 200, stateBytes: 1e9, heapBytes: seed * 110_000, keys: Infinity, historyBytes: 1e6 };
     const digestOf = (store: KvStore): string =>
@@ -134,9 +123,7 @@ test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
       const key = `a/${random.int(0, 6)}`;
       const ttl: WriteOp = [OpKind.putFor, key, "ttl", random.int(1, 12), 1000];
       for (const op of round % 5 === 0 ? [ttl] : randomWrites(random)) {
-        const [was, is] = stores.map((store) =>
-          store.apply(stamped(op, round), { rules: release.clusterVersion, limits }),
-        );
+        const [was, is] = stores.map((store) => store.apply(stamped(op, round), { rules, limits }));
         expectEqual(is, was, op);
       }
       if (round % 20 === 0) expect(digestOf(stores[1]) === digestOf(stores[0]), `round ${round}`).toBe(true);
@@ -148,17 +135,17 @@ test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
   },
 );
 
-test.each(withSeeds(COMPATIBLE_RELEASES, 1))(
-  "%s and the current store agree on every kind of command, key and value (seed %i)",
-  async (_, seed, release) => {
+test.each(withSeeds(VERSIONS, 1))(
+  "both stores agree on every kind of command, key and value at cluster version %i (seed %i)",
+  async (rules, seed) => {
     const random = randomOf(seed);
-    const commands = new RandomCommands(random, contentsFor(random, [release]));
-    const stores = [releasedStore(release), new KvStore()] as const;
+    const commands = new RandomCommands(random);
+    const stores = [releasedStore(), new KvStore()] as const;
     const limits = { valueBytes: 20_000, stateBytes: 50_000, keys: 20, historyBytes: 1e6 };
     const rounds = byDepth(600, 6000);
     for (let round = 1; round <= rounds; round++) {
-      const op = commands.next(release.clusterVersion, "alone");
-      const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+      const op = commands.next(rules, "alone");
+      const [was, is] = stores.map((store) => store.apply(op, { rules, limits }));
       expectEqual(is, was, `round ${round}`);
       if (round % 20 !== 0) continue;
       for (const key of commands.keys) expectEqual(stores[1].query(key), stores[0].query(key), key);

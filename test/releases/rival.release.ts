@@ -1,13 +1,14 @@
 import { expect, test } from "vitest";
 
-import { Child, COMPATIBLE_RELEASES } from "../../tools/launcher/index.js";
+import { Child } from "../../tools/launcher/index.js";
 import { ROOT } from "../harness/documents.js";
 import { byDepth } from "../harness/runner/depth.js";
-import { toMixWith } from "./build.js";
+import { LATEST } from "./build.js";
 
 const BRIEFLY = "--parts calls,waiters --loads 4 --scale 0.01 --seconds 0.1 --rounds 1 --warm-up 0".split(" ");
 
-test.each(toMixWith(COMPATIBLE_RELEASES))("the benchmark runs beside $name", async ({ name, version }) => {
+test("the benchmark runs beside the latest release", async () => {
+  const { name, version } = LATEST;
   const args = ["run", "--silent", "bench", "--", "--rival", version, ...BRIEFLY, "--keys", byDepth("200", "10000")];
   const bench = new Child("npm", args, { cwd: ROOT, hasGroup: true });
   expect(await bench.ended, bench.tail).toBe(0);

@@ -4,11 +4,11 @@ import { expect, onTestFinished, test } from "vitest";
 import * as current from "../../server/index.js";
 import { addresses, scratch } from "../harness/process/nodes.js";
 import { Sum } from "../harness/sim/sum.js";
-import { Build, RELEASE_0_11 } from "./build.js";
+import { latest } from "./build.js";
 import { SECRET, WAIT_MS } from "./cluster.js";
 
-test("client.rsm calls the open state machine of nodes of 0.11.0, and says what to set for other groups", async () => {
-  const { startNode } = Build.of(RELEASE_0_11).load("kvraft/server") as typeof current;
+test("client.rsm calls the open state machine of nodes of the latest release, and says what to set for other groups", async () => {
+  const { startNode } = latest.library;
   const nodes = await addresses(3);
   const common = { nodes, dataDir: scratch(), secret: SECRET, groupSettings: { sum: { isOpen: true } } };
   const start = async (myid: number) => {

@@ -2,11 +2,10 @@
 import { expect, onTestFinished, test } from "vitest";
 
 import * as current from "../../server/index.js";
-import { COMPATIBLE_RELEASES } from "../../tools/launcher/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch } from "../harness/process/nodes.js";
 import { Sum } from "../harness/sim/sum.js";
-import { Build } from "./build.js";
+import { latest } from "./build.js";
 
 class Broken extends Sum {
   override apply(): number {
@@ -15,7 +14,7 @@ class Broken extends Sum {
 }
 
 test("status names a state machine that has stopped on nodes of the last release", async () => {
-  const released = Build.of(COMPATIBLE_RELEASES.at(-1)!).load("kvraft/server") as typeof current;
+  const released = latest.library;
   const nodes = await addresses(3);
   const dataDir = scratch();
   const start = async ({ startNode }: typeof current, myid: number, sum: Sum) => {

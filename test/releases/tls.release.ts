@@ -28,10 +28,13 @@ test("a store with TLS and users keeps its certificates and rights through an up
     await running.get(myid)?.close();
     const { startNode } = build.load("kvraft/server") as typeof Server;
     const nodes = myid === GROUP_ID ? west : east;
-    running.set(myid, await startNode({ nodes, myid, dataDir, tls: authority.issue(String(myid)), timeout: 750 }));
+    running.set(
+      myid,
+      await startNode({ nodes, myid, dataDir, tls: authority.issue(String(myid)), electionTimeout: 750 }),
+    );
   }
   function clientAs(build: Build, name: string): Server.KvClient {
-    const client = build.connect({ nodes: east, tls: authority.issue(name), connectTimeoutMs: WAIT_MS });
+    const client = build.library.connect({ nodes: east, tls: authority.issue(name), connectTimeoutMs: WAIT_MS });
     onTestFinished(() => client.close());
     return client;
   }

@@ -1,5 +1,5 @@
 // @module-tag slow
-// A log that compares long text with a damaged copy. test/releases/damaged-text.release.ts has 0.5.0 write such a log.
+// A log that compares long text with a damaged copy. test/stored/damaged-text.test.ts opens such a log of 0.5.0.
 
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
