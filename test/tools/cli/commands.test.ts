@@ -346,7 +346,11 @@ describe("errors", () => {
     [["put", "k"], 2, /no value was given; pass one as an argument, or --file <path>, or "-"/],
     [["put", "k", "v", "--file", "LICENSE"], 2, /both given/],
     [["put", "k", "--file", "/no/such/file"], 2, /--file \/no\/such\/file cannot be read \(ENOENT\)/],
-    [["append", "k", "--file", process.execPath], 2, /is not UTF-8 text, and only text can be appended/],
+    [
+      ["append", "k", "--file", "test/fixtures/backup/format-1.backup"],
+      2,
+      /is not UTF-8 text, and only text can be appended/,
+    ],
     [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
     [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer number of milliseconds from 1/],
     [["txn", "if value a = 1"], 2, /the transaction has no operations/],
