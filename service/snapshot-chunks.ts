@@ -144,9 +144,8 @@ const decodeLength = (prefix: Uint8Array): number => prefix.reduce((sum, byte) =
  * @throws InvalidArgumentError
  */
 export function checkIsChunkList(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
-  if (!hasMethod(chunks, Symbol.iterator)) throw notChunksError(method, chunks);
-  // A Uint8Array is iterable too, but yields numbers. An empty one yields nothing, so it passes as an empty list.
-  if (isBytes(chunks) && chunks.length > 0) throw notChunksError(method, chunks);
+  // A Uint8Array is iterable too, but yields numbers.
+  if (!hasMethod(chunks, Symbol.iterator) || isBytes(chunks)) throw notChunksError(method, chunks);
   return chunks;
 }
 
@@ -167,7 +166,7 @@ function notChunksError(method: string, found: unknown): InvalidArgumentError {
 function describeMistake(found: unknown): string {
   if (found instanceof Promise) return "a promise; make it synchronous";
   if (hasMethod(found, Symbol.asyncIterator)) return "an async iterable; make it synchronous";
-  if (isBytes(found)) return "one Uint8Array; return [bytes]";
+  if (isBytes(found)) return "one Uint8Array; return [bytes], and take them with restore([bytes])";
   return `${found === null ? "null" : typeof found}; return the state as in [Buffer.from(JSON.stringify(state))]`;
 }
 

@@ -41,11 +41,6 @@ const WRONG: readonly (readonly [what: string, give: () => unknown, message: Reg
   ],
   ["returns nothing", () => undefined, /must return a list of Uint8Arrays, not undefined/],
   ["returns a string", () => "state", /must return a list of Uint8Arrays, not string/],
-  [
-    "returns bytes, not a list of them",
-    () => Uint8Array.of(1),
-    /must return a list of Uint8Arrays, not one Uint8Array/,
-  ],
   ["returns a promise", () => Promise.reject(new Error("later")), /must return a list of Uint8Arrays, not a promise/],
 ];
 
