@@ -163,6 +163,16 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
  * The same value in both is harmless. All other options are validated when the node starts.
  */
 function rejectMisplacedSettings(config: string | PaxosConfig, options: PaxosNodeOptions): void {
+  for (const [name, inMyPaxos] of Object.entries({
+    electionTimeout: "timeout",
+    heartbeatInterval: "learningInterval",
+  })) {
+    if (Reflect.get(options, name) === undefined) continue;
+    throw new ConfigError(
+      name,
+      `${name} is not an option of PaxosNode; set ${inMyPaxos} in the configuration, the first argument`,
+    );
+  }
   for (const name of Object.keys(paxosSettings)) {
     const inOptions: unknown = Reflect.get(options, name);
     if (inOptions === undefined) continue;
