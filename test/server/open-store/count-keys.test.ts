@@ -20,6 +20,13 @@ test.each([
   for (const clerk of [kv, { ...kv }]) expect(await countKeys(clerk, "a/", bounds)).toBe(count);
 });
 
+test("a count keeps its bounds through a wrapper whose scan drops them", async () => {
+  await using kv = await openStore();
+  for (const key of KEYS) await kv.put(key, "");
+  const scan: typeof kv.scan = (prefix) => kv.scan(prefix);
+  expect(await countKeys({ ...kv, scan }, "a/", { from: "a/2" })).toBe(4);
+});
+
 test("a count fetches one key with one request, for the owner of a shared store and for a guest", async () => {
   const options = { dataDir: scratch(), shared: true };
   await using owner = await openStore(options);
