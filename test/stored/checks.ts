@@ -6,6 +6,7 @@ import type { Clerk } from "../../kvraft/index.js";
 import type { Store } from "../../server/index.js";
 import { FIXTURES, readFixture, type Answers, type Fixture, type Image, type Kind } from "./fixture.js";
 import { ETCD_RANGE, submitAll } from "./raw-commands.js";
+import { HOUR } from "./sample.js";
 import type { StoredWorld } from "./simulated.js";
 import { codeOf, expectView, LIMIT, plain, readContents, untilGone } from "./view.js";
 
@@ -30,8 +31,12 @@ export function clerkOf(world: StoredWorld, group = "kv"): Clerk {
 export async function expectAnswers(world: StoredWorld, answers: Answers = world.image.answers): Promise<void> {
   const { views = [], contents, etcdRange, users, appends, hasExpiringKey, items = {}, members, move } = answers;
   if (move !== undefined) await expectMoved(world, move);
-  for (const { group, scope, view } of views) await expectView(clerkOf(world, group), scope, view);
-  if (contents !== undefined) expect(await readContents(clerkOf(world))).toEqual(contents);
+  for (const { group, scope, view } of views) {
+    const clerk = clerkOf(world, group);
+    await expectView(clerk, scope, view);
+    if ("coordination" in scope && scope.coordination !== null) await expectLocked(clerk, scope.prefix);
+  }
+  if (contents !== undefined) await expectRestored(clerkOf(world), contents);
   if (etcdRange !== undefined) expect(plain(await submitAll(world.target(), [ETCD_RANGE]))).toEqual(etcdRange);
   if (users !== undefined) await expectUsers(world, users);
   if (appends !== undefined) await expectStream(clerkOf(world), appends);
@@ -40,6 +45,17 @@ export async function expectAnswers(world: StoredWorld, answers: Answers = world
   if (members !== undefined) {
     expect((await world.connect().members.list(LIMIT)).members.map(({ id }) => id)).toEqual(members);
   }
+}
+
+async function expectLocked(clerk: Clerk, prefix: string): Promise<void> {
+  const { entries } = await clerk.list(`locks/${prefix}held/`, LIMIT);
+  expect(entries, "the old lock is still held").toHaveLength(1);
+}
+
+async function expectRestored(clerk: Clerk, contents: unknown): Promise<void> {
+  expect(await readContents(clerk)).toEqual(contents);
+  expect(await clerk.entry("log/ttl", LIMIT)).toMatchObject({ ttlMs: HOUR.ttlMs });
+  expect(await clerk.entry("log/leased", LIMIT)).toMatchObject({ lease: { id: expect.any(Number) } });
 }
 
 async function expectMoved(world: StoredWorld, { folder, to }: NonNullable<Answers["move"]>): Promise<void> {

@@ -6,7 +6,7 @@ import { clerkOf, expectAnswers, fixturesOf, forEachImage } from "./checks.js";
 import { FIXTURES, readFixture, type Answers } from "./fixture.js";
 import { useSample } from "./sample.js";
 import { DATA_DIR, StoredWorld } from "./simulated.js";
-import { LIMIT, readView } from "./view.js";
+import { LIMIT, readContents, readView } from "./view.js";
 
 /** Only a leader answers reads, so each node leads in turn. */
 async function expectOnEveryNode(world: StoredWorld, answers = world.image.answers): Promise<void> {
@@ -20,7 +20,10 @@ async function expectOnEveryNode(world: StoredWorld, answers = world.image.answe
   }
 }
 
-/** Uses every feature on the stored samples, and returns the answers that hold afterwards. */
+/**
+ * Uses every feature on the stored samples, writes to a restored store and to a program's state machines, and returns
+ * the answers that hold afterwards.
+ */
 async function useEverything(world: StoredWorld): Promise<Answers> {
   const { answers } = world.image;
   const views = [];
@@ -29,7 +32,18 @@ async function useEverything(world: StoredWorld): Promise<Answers> {
     if ("coordination" in scope) await useSample(clerk, scope);
     views.push({ group, scope, view: await readView(clerk, scope) });
   }
-  return { ...answers, views };
+  if (world.image.program !== "startNode") return { ...answers, views };
+
+  const items: Record<string, string[]> = {};
+  for (const [group, before] of Object.entries(answers.items ?? {})) {
+    await world.home[0]!.node.rsm(group).submit("new");
+    items[group] = [...before, "new"];
+  }
+  if (answers.contents === undefined) return { ...answers, views, items };
+  const clerk = clerkOf(world);
+  await clerk.append("log/appended", "new", LIMIT);
+  expect(await clerk.get("log/appended", LIMIT)).toBe("0,1,2,3,4,new");
+  return { ...answers, items, contents: await readContents(clerk) };
 }
 
 /** The first of several nodes keeps the release's snapshot, followed by log entries of both builds. */
@@ -55,7 +69,7 @@ async function expectWhole(world: StoredWorld): Promise<void> {
 }
 
 test.each(FIXTURES.filter(({ kind }) => kind !== "damaged-text"))(
-  "$name opens whole, every feature works on it, and it opens again",
+  "$name opens whole, before and after its use and a power loss",
   (fixture) => forEachImage(fixture, (image) => StoredWorld.run(image, expectWhole)),
 );
 
