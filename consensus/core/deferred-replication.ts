@@ -64,7 +64,7 @@ function majorityWithout(
  * Starts batching the messages to a follower, unless it is distant or catching up, or leadership is being transferred.
  */
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
-  const { followerBatchMs = 0 } = leader.config;
+  const { followerBatchMs } = leader.config;
   const isDistant = follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION;
   if (isDistant || leader.transferTarget !== null) return;
   // While the leader announces its commits (commit-notices.ts), followers are serving clients' reads and watches, so

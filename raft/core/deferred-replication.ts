@@ -13,7 +13,7 @@ import type { RaftState } from "./state.js";
  * timeout. The delay is random, because several servers may be in S2's position.
  */
 export function campaignSoonIfAhead(state: RaftState, message: RequestVote): void {
-  const { followerBatchMs = 0 } = state.config;
+  const { followerBatchMs } = state.config;
   if (followerBatchMs === 0) return;
 
   // Only a current pre-vote counts, and only if this server still follows the old leader.
