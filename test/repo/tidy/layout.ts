@@ -312,7 +312,7 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
   const shipped = (path: string): boolean => (manifest.files ?? []).some((folder) => path.startsWith(`${folder}/`));
   for (const path of paths) if (shipped(path)) entries.add(path);
   for (const path of paths) {
-    if (/\.(test|browser|judge|release|config)\.ts$|\/(page|dashboard)\/main\.ts$/.test(path)) entries.add(path);
+    if (/\.(test|browser|judge|release|record|config)\.ts$|\/(page|dashboard)\/main\.ts$/.test(path)) entries.add(path);
   }
   return [...entries];
 }

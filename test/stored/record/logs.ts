@@ -14,6 +14,7 @@ import { RepairKind, ShardKind } from "../../../shards/protocol.js";
 import { RELEASES } from "../../../tools/launcher/index.js";
 import { pick, randomText } from "../../harness/contents.js";
 import { scratch } from "../../harness/process/nodes.js";
+import { SEED } from "../../harness/runner/depth.js";
 import { until } from "../../harness/waiting.js";
 import { writeFiles, type Answers, type Image } from "../fixture.js";
 import { FOLDER, MAX_COMPACTED, RandomCommands, TTL_MS } from "../random-commands.js";
@@ -27,7 +28,7 @@ const WHOLE_LOG = { maxRaftState: -1 };
 /** The random commands run into each of these. */
 const LIMITS = { maxKeys: 18, maxValueBytes: 16_384, maxStateBytes: 40_000 };
 
-const randomOf = ({ release }: Writer): Random => new SeededRandom(1 + RELEASES.indexOf(release));
+const randomOf = ({ release }: Writer): Random => new SeededRandom(SEED + RELEASES.indexOf(release));
 
 async function readFolder(clerk: Clerk, { keys }: RandomCommands): Promise<Answers["views"]> {
   // The history is read up to the last revision, which must thus have changed the folder.

@@ -86,7 +86,8 @@ export async function recordDamagedText(writer: Writer): Promise<Image[]> {
 export async function recordCallbacks({ library, release }: Writer, engine: EngineName): Promise<Image[]> {
   const nodes = await addresses(3);
   const start = async (address: (typeof nodes)[number]) => {
-    const [bare, kept] = [new ItemList(), new ItemList()];
+    const bare = new ItemList();
+    const kept = new ItemList();
     const groups = { 1: (bytes: Uint8Array) => bare.apply(bytes), 2: kept.inOnePiece() };
     const dataDir = scratch();
     const node = new library.PaxosNode({ nodes, myid: address.id, dataDir }, { engine, groups, maxRaftState: 2000 });
