@@ -1,6 +1,6 @@
 // The lost majority that returns after a restore still runs the last release, whose nodes may not report a split.
 
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import type * as Server from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
@@ -45,4 +45,11 @@ test("a client, status and the restored node notice old nodes of the last releas
   expect(out).toContain(sides);
   expect(out.match(/what to do: .*/g)).toEqual([expect.stringContaining("delete nothing")]);
   await expect.poll(() => survivor.status().split?.length, { timeout: WAIT_MS }).toBe(3);
+
+  // A client that reaches only the old side uses it, and warns.
+  await using client = serverOf(current).connect({ nodes: nodes.slice(1), secret: SECRET });
+  expect(await client.clerk.get("k", LIMIT)).toBe("v");
+  await expect
+    .poll(() => vi.mocked(process).emitWarning.mock.calls.join(), { timeout: WAIT_MS })
+    .toContain("This client uses the side of");
 });
