@@ -1,10 +1,10 @@
 // Fills a store with each class of keys on the command line, deletes some at random, and fills it again. It prints the
 // live bytes as a fraction of the count after the last two steps. memory.test.ts runs this in a process of its own, and
 // says why.
-import { KvStore, OpKind } from "../../../dist/kvraft/index.js";
+import { KvStore, OpKind } from "../../../dist/kvraft/internal.js";
 import { withStamp } from "../../../dist/kvraft/stamps.js";
 import { Internal } from "../../../dist/runtime/index.js";
-import { NO_LIMITS } from "../../../dist/service/index.js";
+import { NO_LIMITS } from "../../../dist/service/internal.js";
 
 const [count, classes] = JSON.parse(process.argv[2]);
 const context = { rules: 4, limits: NO_LIMITS };

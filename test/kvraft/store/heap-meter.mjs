@@ -2,10 +2,10 @@
 // the heap. memory.test.ts runs this in a process of its own, and says why.
 import { buffer } from "node:stream/consumers";
 
-import { KvStore } from "../../../dist/kvraft/index.js";
+import { KvStore } from "../../../dist/kvraft/internal.js";
 import { rebasedSnapshot } from "../../../dist/kvraft/store/snapshots/rebase.js";
 import { decode } from "../../../dist/runtime/index.js";
-import { NO_LIMITS } from "../../../dist/service/index.js";
+import { NO_LIMITS } from "../../../dist/service/internal.js";
 
 const WARM_UP_WRITES = 200;
 
