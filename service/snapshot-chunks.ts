@@ -166,7 +166,7 @@ function notChunksError(method: string, found: unknown): InvalidArgumentError {
 function describeMistake(found: unknown): string {
   if (found instanceof Promise) return "a promise; make it synchronous";
   if (hasMethod(found, Symbol.asyncIterator)) return "an async iterable; make it synchronous";
-  if (isBytes(found)) return "one Uint8Array; return [bytes], and take them with restore([bytes])";
+  if (isBytes(found)) return "one Uint8Array; return [bytes]";
   return `${found === null ? "null" : typeof found}; return the state as in [Buffer.from(JSON.stringify(state))]`;
 }
 
