@@ -64,7 +64,7 @@ test("isQuestion is refused as a method of a group's settings too", () =>
       }
     }
     const options = { stateMachines: { list: new InChunks() }, groupSettings: { list: new Settings() } };
-    await expect(cluster.start(1, options as never)).rejects.toThrow("isQuery");
+    await expect(cluster.start(1, options as never)).rejects.toThrow("did you mean isQuery?");
   }));
 
 test.each([
