@@ -170,6 +170,10 @@ export interface Runtime {
    */
   readonly [Internal.applySlice]?: { readonly work: number; readonly pauseMs: number } | undefined;
   /**
+   * @internal Simulation only. The newest cluster version that this process supports, if it stands for a later release.
+   */
+  readonly [Internal.newestClusterVersion]?: number | undefined;
+  /**
    * Simulation only. Notes a number in the run's hash. That hash sums up the events of a simulation, so that two runs
    * can be compared.
    */

@@ -5,24 +5,25 @@
 // proposes that entry once each of them supports the version. A new cluster has nothing to stay compatible with, and
 // does not wait for absent servers. server/upgrader.ts runs the polls.
 //
-// There are two special cases:
-// - A node may run several consensus groups, each with its own log. The first group to raise the cluster version
-//   "chooses" it, by a poll. The other groups "adopt" that version, without needing a reply from every member.
-// - An embedded store, which runs inside a program's own process, stops at a "resting" cluster version below the
-//   newest. It rises further only when a call needs that, so that earlier releases can still open its files.
+// A server serves only from `MIN_SERVING_VERSION` on, the *floor*. Below it, it replays, follows, votes and takes
+// snapshots (server/floor.ts). A leader raises an older log to the floor as soon as a majority supports that, because a
+// dead member could otherwise keep the cluster from ever serving.
+//
+// A node may run several consensus groups, each with its own log. The first group to raise the cluster version
+// "chooses" it, by a poll. The other groups "adopt" that version, without needing a reply from every member.
 
-import { Internal } from "../runtime/index.js";
+import { integer, Internal, InvalidArgumentError, type Check, type Runtime } from "../runtime/index.js";
 import type { MemberList } from "../consensus/index.js";
-import { supports } from "./features.js";
-import type { StateLimits } from "./state-machine.js";
 
 /** The cluster version of a log that has no version entry. */
 export const FIRST_CLUSTER_VERSION = 1;
-/** The newest cluster version that this release supports. features.ts lists what each one adds. */
+/** The lowest cluster version at which a server serves. */
+export const MIN_SERVING_VERSION = 6;
+/** The newest cluster version that this release supports. features.ts lists what each one changes. */
 export const CLUSTER_VERSION: number = 6;
-/** The cluster version at which an embedded store stays until a call needs a higher one. */
-export const RESTING_CLUSTER_VERSION: number = 4;
-/** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
+/** Stands for the next release's cluster version in simulations of an upgrade. It changes nothing but the number. */
+export const TEST_CLUSTER_VERSION = CLUSTER_VERSION + 1;
+/** The first state machine version with client sessions. Version 0 stands for logs of data format 1. */
 export const FIRST_RULES = 1;
 
 export interface Versions {
@@ -48,26 +49,31 @@ export interface ClusterView {
    * the poll would not have shown that.
    */
   readonly [Internal.hasUnpolledMembers]?: (polled: MemberList) => Promise<boolean>;
-  /** @internal If set, the cluster version rises above this one only for a client that needs more. */
-  readonly [Internal.restingVersion]?: number;
 }
 
 /**
  * The reply to a version poll: the highest versions that the server supports, its `ClusterView.isNew`, and the state
- * machine version that is in force there. Servers of cluster version 1 send only the first field.
+ * machine version that is in force there.
  */
-export type VersionReport = readonly [maxRules: number, maxCluster?: number, isNew?: boolean, rulesInForce?: number];
+export type VersionReport = readonly [maxRules: number, maxCluster: number, isNew: boolean, rulesInForce: number];
 
-/**
- * Returns the size limits that a leader puts into force under this cluster version. Before the feature "memoryBudget",
- * the log has no separate heap limit, and a replica may hold the whole state on its heap. So the heap limit then caps
- * the size of the whole state.
- */
-export function limitsUnder(clusterVersion: number, limits: StateLimits): StateLimits {
-  const { heapBytes, ...others } = limits;
-  if (supports(clusterVersion, "memoryBudget") || heapBytes === undefined) return limits;
-  return { ...others, stateBytes: Math.min(others.stateBytes, heapBytes) };
+/** Returns the newest cluster version that a server with this runtime supports. */
+export function newestClusterVersion(runtime: Runtime): number {
+  return runtime[Internal.newestClusterVersion] ?? CLUSTER_VERSION;
 }
+
+const positiveInteger = integer(/* min */ 1);
+
+/** Checks `maxClusterVersion`. Ignoring a hold below the floor would silently end the rollback that it is to allow. */
+export const versionHold: Check<number> = Object.assign((value: unknown, field: string): number => {
+  const version = positiveInteger(value, field);
+  if (version >= MIN_SERVING_VERSION) return version;
+  throw new InvalidArgumentError(
+    `${field} is ${version}, but this release serves only from cluster version ${MIN_SERVING_VERSION} on; ` +
+      "remove the setting, which ends a rollback to releases before 0.11.0, or stay with 0.13.0",
+    field,
+  );
+}, positiveInteger);
 
 /**
  * Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's.

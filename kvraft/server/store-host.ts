@@ -70,8 +70,6 @@ export interface HostContext extends Omit<LeaseExpiryOptions, "leases"> {
   readonly hasOwners: boolean;
   /** Returns a promise unless this leader has applied all entries of earlier leaders. */
   readonly catchUp: () => Promise<unknown> | null;
-  /** Tries to write a new log's first entry, which sets the cluster version. Returns null if the log has that entry. */
-  readonly ensureClusterVersion: () => Promise<void> | null;
   /** Undefined for a shard, whose followers serve no reads. */
   readonly readIndex: (() => number) | undefined;
 }
@@ -310,10 +308,6 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    * Returns null if the queries can be answered now. Otherwise the service calls it again when the promise resolves.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
-    // The reply to a probe says whether the cluster version allows streams, so a new log must first get its version.
-    const beginning = queries.some(isProbe) ? this.context.ensureClusterVersion() : null;
-    if (beginning !== null) return beginning;
-
     // Reads wait for a new leader to expire the overdue keys.
     const catchingUp = this.#expiry.untilCaughtUp();
     if (catchingUp !== null && queries.some(readsKeys)) return catchingUp;

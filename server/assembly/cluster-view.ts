@@ -12,8 +12,7 @@
 
 import type { Member, MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";
-import { supports, type ClusterView } from "../../service/internal.js";
-import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index.js";
+import type { ClusterView } from "../../service/internal.js";
 import type { Group } from "../group/group.js";
 import { committedViews } from "../monitoring/group-views.js";
 import { majorityOf } from "../monitoring/health.js";
@@ -26,22 +25,15 @@ import { allGroups, type Sample } from "../protocol/status.js";
  */
 export function clusterViewOf(
   groups: ReadonlyMap<string, Group>,
-  connections: () => readonly ConnectionInfo[],
   statuses: () => Promise<readonly Sample[]> | undefined,
 ): ClusterView {
-  // "Unused" means that no release without cluster versions has run the group. That holds for an empty group, and also
-  // for one above cluster version 1.
-  const isUnused = ({ service }: Group): boolean =>
-    service.lastApplied === 0 || supports(service.versions.cluster, "versionEntries");
-  const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
-    role === "peer" && protocol === MIN_PROTOCOL_VERSION;
+  // A group that began empty may since have received an old cluster's log.
+  const isUnused = ({ service, wasEmpty }: Group): boolean =>
+    wasEmpty && (service.lastApplied === 0 || service.isServing);
   return {
     // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just
     // added.
-    isNew: () =>
-      groups.size > 0 &&
-      [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&
-      !connections().some(isOldPeer),
+    isNew: () => groups.size > 0 && [...groups.values()].every(isUnused),
     reachedVersion: () => highestVersionOf([...groups.values()]),
     [Internal.versionReachedWith]: ({ members }) => versionReachedWith([...groups.values()], members),
     [Internal.hasUnpolledMembers]: async (polled) => {

@@ -6,7 +6,7 @@
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";
-import { CLUSTER_VERSION } from "../../service/internal.js";
+import { CLUSTER_VERSION, MIN_SERVING_VERSION } from "../../service/internal.js";
 import { NO_INODES } from "../../storage/index.js";
 import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
@@ -56,6 +56,7 @@ export function findingsOf(health: Health): Finding[] {
   const moves = split.length > 0 ? [] : movesOf(samples);
   const outage = outageFindings(health, moves);
   const isDefaultOpen = samples.some(({ status }) => status?.isDefaultOpen);
+  const newestVersion = Math.max(CLUSTER_VERSION, ...samples.map(({ status }) => status?.maxClusterVersion ?? 0));
   const settingWarnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
   return [
     ...split,
@@ -88,7 +89,7 @@ export function findingsOf(health: Health): Finding[] {
             ...connectionWarnings(status),
             ...keptFileFindings(status),
             ...preferenceNotes(status),
-            ...versionNotes(status),
+            ...versionNotes(status, newestVersion),
           ],
     ),
 
@@ -406,7 +407,7 @@ function keptFileFindings({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {
   return [{ severity: diskSpace === "ok" ? "note" : "warning", text, advice, node: id }];
 }
 
-function versionNotes(status: NodeStatus): Finding[] {
+function versionNotes(status: NodeStatus, newest: number): Finding[] {
   const { id, clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
   const note = (text: string): Finding[] => [{ severity: "note", text, node: id }];
   if (maxClusterVersion < clusterVersion) {
@@ -414,7 +415,13 @@ function versionNotes(status: NodeStatus): Finding[] {
       `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
     );
   }
-  if (maxClusterVersion >= CLUSTER_VERSION) return [];
+  if (maxClusterVersion < MIN_SERVING_VERSION) {
+    const text =
+      `node ${id} allows only cluster version ${maxClusterVersion}, so nodes of release ${RELEASE} hand it the ` +
+      `leadership until a majority allows version ${MIN_SERVING_VERSION}`;
+    return [{ severity: "warning", text, advice: "upgrade it, and remove maxClusterVersion if it is set", node: id }];
+  }
+  if (maxClusterVersion >= newest) return [];
   const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;
   return note(`node ${id} holds the cluster version at ${maxClusterVersion}, because of ${why}`);
 }

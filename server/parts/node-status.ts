@@ -1,7 +1,7 @@
 // Builds a node's `NodeStatus` from its parts. `node.status()`, the admin RPC `Status`, the health probes and the
 // metrics all use it.
 
-import { CLUSTER_VERSION, supports } from "../../service/internal.js";
+import { newestClusterVersion, supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -60,7 +60,8 @@ function refreshMemberState({ id, identity, groups, system }: StatusParts): Memb
 
 /** Returns the node's status. As a side effect, it brings the membership state up to date. */
 export function nodeStatus(parts: StatusParts): NodeStatus {
-  const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = parts.config;
+  const newest = newestClusterVersion(parts.runtime);
+  const { clusterId, enableDataPersistence, maxClusterVersion = newest } = parts.config;
   const transport = parts.transport;
   const peers = parts.peers.status();
   const connections = transport.connections();
@@ -94,7 +95,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     clusterIdentity: parts.identity.clusterIdentity,
     release: RELEASE,
     clusterVersion,
-    maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),
+    maxClusterVersion: Math.min(maxClusterVersion, newest),
 
     // The ports.
     address: addressText(transport.address),

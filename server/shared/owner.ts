@@ -6,7 +6,7 @@ import { maxBytesOf, type KVReplica } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
 import { roundOf } from "../../paxos/internal.js";
 import { ignoreExpected, Internal, poll, type DiskLock } from "../../runtime/index.js";
-import { HANDLERS } from "../../service/internal.js";
+import { HANDLERS, MIN_SERVING_VERSION } from "../../service/internal.js";
 import { socketAddressesIn } from "../../storage/index.js";
 import { listen } from "../../transport/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
@@ -118,8 +118,9 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
     runtime,
     dataDir: directory.dataDir,
     engine: options.engine ?? (stored?.engine as NodeOptions["engine"]) ?? "raft",
-    // A `kvraft` command must not raise the cluster version. The maximum only stops raises, and lowers no version.
-    ...(isCommand && stored !== null && { maxClusterVersion: 1 }),
+    // A `kvraft` command must not raise the cluster version beyond the floor. The maximum only stops raises, and lowers
+    // no version.
+    ...(isCommand && stored !== null && { maxClusterVersion: MIN_SERVING_VERSION }),
     disk: directory.disk,
   });
 }

@@ -2,10 +2,9 @@
 // outcomes into replies. An entry whose outcome is unknown gives the reply "retry", never a failure, because the next
 // leader may still commit it.
 //
-// Before a client's entry, the leader may have to propose two entries of its own:
-// - A *version entry*, if the log has none yet (../versions.ts).
-// - A *settings entry*, which records the size limits of the state, and the *log time*. The log time is a clock that
-//   all replicas read from the log, so that they agree on which sessions are idle.
+// Before a client's entry, the leader may have to propose a *settings entry*, which records the size limits of the
+// state, and the *log time*. The log time is a clock that all replicas read from the log, so that they agree on which
+// sessions are idle.
 //
 // In a full state, two more settings entries surround each command that may use the reserve (reserve.ts).
 //
@@ -25,8 +24,6 @@ import { Reserve, type ReserveOptions } from "./reserve.js";
 import type { Rsm } from "./rsm.js";
 import type { Sessions, Results } from "./sessions.js";
 import { encodeLimits, type StateLimits } from "../state-machine.js";
-import { FIRST_RULES, limitsUnder } from "../versions.js";
-import type { Upgrader } from "./upgrader.js";
 
 /**
  * The leader renews the log time before a write if its last settings entry is older than this fraction of the session
@@ -40,7 +37,6 @@ const alreadyEncoded = <T>(result: T): T => result;
 export interface ProposerOptions<C, R> {
   readonly rsm: Rsm<Entry<C>, Results>;
   readonly state: Sessions<C, R>;
-  readonly upgrader: Upgrader;
   readonly clock: Clock;
   readonly limits: StateLimits;
   /** The session idle timeout. */
@@ -60,9 +56,8 @@ export class Proposer<C, R> {
   #reserve: Reserve<C> | undefined;
   /** With Paxos, this is set until the entry that lowers the limits after a use of the reserve has its outcome. */
   #lowering: Promise<void> | undefined;
-  /** The term, the cluster version and the local time at which this server proposed its last settings entry. */
+  /** The term and the local time at which this server proposed its last settings entry. */
   #settingsTerm = 0;
-  #settingsVersion = 0;
   #settingsAtMs = 0;
   /** The last term in which this leader has made sure that the entries of earlier leaders are applied. */
   #caughtUpTerm = 0;
@@ -116,7 +111,7 @@ export class Proposer<C, R> {
   appendNow<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> | null {
     const rsm = this.#rsm;
     if (this.refuseUnlessLeader() !== null || !rsm[Internal.gate].isOpen) return null;
-    if (this.#options.state.rules < FIRST_RULES || this.#mustCatchUp) return null;
+    if (!this.#options.state.isServing || this.#mustCatchUp) return null;
     if (this.#lowering !== undefined || this.#needsReserve(entry)) return null;
     this.#refreshSettings(/* hasWaited */ false);
 
@@ -142,17 +137,15 @@ export class Proposer<C, R> {
   };
 
   /**
-   * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one
+   * Submits an entry, preceded by a settings entry (time and limits) if one
    * is due. If the entry `hasWaited` under backpressure, the log time is not renewed now, because that
    * settings entry could take the room that the entry has waited for.
    */
   #submit(entry: Entry<C>, hasWaited: boolean): Promise<Results> {
-    const { state, upgrader } = this.#options;
-    // `rules` is the state machine version. It is below `FIRST_RULES` until the log has a version entry.
-    if (state.rules < FIRST_RULES) {
-      // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
-      return upgrader.begin().then(() => this.#submit(entry, hasWaited));
-    }
+    // `Rsm.submit` would wait too, but what follows reads the state and counts on appending at once.
+    const held = this.#rsm.floor.hold();
+    if (held !== null) return held.then(() => this.#submit(entry, hasWaited));
+
     const needsReserve = this.#needsReserve(entry);
     const wait = this.#mustCatchUp || (needsReserve && !this.#isCaughtUp) ? this.#catchUp() : this.#lowering;
     if (wait !== undefined) return wait.then(() => this.#submit(entry, hasWaited));
@@ -170,13 +163,10 @@ export class Proposer<C, R> {
   }
 
   #refreshSettings(hasWaited: boolean): void {
-    const { clock, idleMs, limits, state } = this.#options;
+    const { clock, idleMs } = this.#options;
     const { term } = this.#log.getState();
     const isLogTimeStale = !hasWaited && clock.now() - this.#settingsAtMs >= idleMs * LOG_TIME_REFRESH_FRACTION;
-    // The limits to record depend on the cluster version if they include a heap limit, because older cluster versions
-    // have no field for that (`limitsUnder`).
-    const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
-    if (term !== this.#settingsTerm || hasNewLimits || isLogTimeStale) this.#submitSettings().catch(() => {});
+    if (term !== this.#settingsTerm || isLogTimeStale) this.#submitSettings().catch(() => {});
   }
 
   // ---- the reserve --------------------------------------------------------------------------------------------------
@@ -218,8 +208,7 @@ export class Proposer<C, R> {
 
   /** The limits that this server puts into force if it leads. */
   get limits(): StateLimits {
-    const { limits, state } = this.#options;
-    return limitsUnder(state.clusterVersion, this.limitPolicy?.() ?? limits);
+    return this.limitPolicy?.() ?? this.#options.limits;
   }
 
   /**
@@ -262,11 +251,10 @@ export class Proposer<C, R> {
   }
 
   #submitSettings(): Promise<Results> {
-    const { clock, state } = this.#options;
+    const { clock } = this.#options;
     const { term } = this.#log.getState();
     const isFirstOfTerm = term !== this.#settingsTerm;
     this.#settingsTerm = term;
-    this.#settingsVersion = state.clusterVersion;
     this.#settingsAtMs = clock.now();
 
     // An earlier leader may have left the limits raised, so backpressure must not drop the first entry of a term.

@@ -2,20 +2,23 @@
 // means for a group to "choose" or "adopt" a version.
 
 import { ignoreExpected, Internal, isCount, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { callPeer, type ClientEnd } from "../../labrpc/internal.js";
+import { callPeer } from "../../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../../consensus/index.js";
 import { OkReplyAt, Status, type Reply } from "../messages.js";
-import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES } from "../versions.js";
+import { FIRST_CLUSTER_VERSION, FIRST_RULES, MIN_SERVING_VERSION } from "../versions.js";
 import type { ClusterView, VersionReport, Versions } from "../versions.js";
+import type { Peer } from "./member-ends.js";
 
 export interface UpgraderOptions {
   readonly clock: Clock;
   readonly log: ReplicatedLog;
-  /** The endpoints of the other members, learners included, because they apply the log too. */
-  readonly peers: () => readonly (ClientEnd | undefined)[];
+  /** The other members, learners included, because they apply the log too. */
+  readonly peers: () => readonly Peer[];
   /** The RPC method that answers with a `VersionReport`. */
   readonly method: string;
   readonly pollTimeoutMs: number;
+  /** The newest cluster version that this server supports. */
+  readonly newestCluster: number;
   /** The highest versions that this server supports and is allowed to use. */
   readonly max: Versions;
   readonly view: ClusterView;
@@ -23,10 +26,15 @@ export interface UpgraderOptions {
   readonly inForce: () => Versions;
   /** Whether no entry has been applied yet. */
   readonly isEmpty: () => boolean;
-  /** Resolves once this server has applied everything that is committed. Rejects unless it leads. */
-  readonly readBarrier: () => Promise<unknown>;
+  /** Called before this server gives up its leadership to a member that keeps the log below the floor. */
+  readonly onOldMember: ((id: number, maxClusterVersion: number) => void) | undefined;
   /** Resolves once a version entry is applied. */
   readonly propose: (versions: Versions) => Promise<unknown>;
+}
+
+/** A peer that has answered a poll. */
+interface Answer extends Peer {
+  readonly report: VersionReport;
 }
 
 const POLL_INTERVAL_MS = 500;
@@ -36,9 +44,19 @@ function isMajority(answerCount: number, peerCount: number): boolean {
   return 2 * (answerCount + 1) > peerCount + 1;
 }
 
+function maxClusterOf([, maxCluster]: VersionReport): number {
+  return maxCluster;
+}
+
+/** Whether this server and the voters that support the floor are a majority of the voters. */
+function canReachFloor(answers: readonly Answer[], peers: readonly Peer[]): boolean {
+  const supporters = answers.filter(({ isVoter, report }) => isVoter && maxClusterOf(report) >= MIN_SERVING_VERSION);
+  return isMajority(supporters.length, peers.filter(({ isVoter }) => isVoter).length);
+}
+
 /** Returns the highest cluster version that all of the reporting servers support. */
 function commonClusterVersion(reports: readonly VersionReport[]): number {
-  return Math.min(...reports.map(([, maxCluster = FIRST_CLUSTER_VERSION]) => maxCluster));
+  return Math.min(...reports.map(maxClusterOf));
 }
 
 /** Returns the highest state machine version that all of the reporting servers support. */
@@ -55,16 +73,14 @@ function commonRules(reports: readonly VersionReport[]): number {
  */
 export class Upgrader {
   readonly #options: UpgraderOptions;
-  /** The round in progress. */
-  #round: Promise<void> | undefined;
+  #isInRound = false;
   #timer: TimerHandle | undefined;
-  /** The newest cluster version, or for an embedded store the highest that it has needed. `max` may not allow it. */
-  #wantedCluster: number;
 
   constructor(options: UpgraderOptions) {
     this.#options = options;
-    this.#wantedCluster = options.view[Internal.restingVersion] ?? CLUSTER_VERSION;
     options.log.onStateChange(() => this.#upgradePeriodically());
+    // The log of a sole member may lead already.
+    this.#upgradePeriodically();
   }
 
   report(): VersionReport {
@@ -72,86 +88,52 @@ export class Upgrader {
     return [max.rules, max.cluster, view.isNew(), inForce().rules];
   }
 
-  /** Resolves once the log has a version entry, which must precede every other entry. Rejects as `Rsm.submit` does. */
-  async begin(): Promise<void> {
-    const { inForce, propose, readBarrier } = this.#options;
-    if (!this.#wantsUpgrade()) {
-      // The first versions are all that this server wants. Every server supports those, so no poll is needed.
-      await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES });
-      return;
-    }
-
-    await readBarrier();
-    if (inForce().rules < FIRST_RULES) await this.#joinOrStartRound();
-  }
-
-  /**
-   * Raises an embedded store to the cluster version that a client needs, unless `max` forbids it. Other servers
-   * rise without being asked. Rejects as `Rsm.submit` does.
-   */
-  async riseTo(needed: number): Promise<void> {
-    const { inForce, max, view } = this.#options;
-    if (view[Internal.restingVersion] === undefined || needed > max.cluster || needed <= inForce().cluster) return;
-
-    this.#wantedCluster = Math.max(this.#wantedCluster, needed);
-    // A round in progress may already have proposed a lower version.
-    await this.#round;
-    if (this.#wantsUpgrade()) await this.#joinOrStartRound();
-  }
-
   /** Whether a version in force is lower than this server would like. The other members may still hold it back. */
   #wantsUpgrade(): boolean {
     const { max, view, inForce } = this.#options;
     const { cluster, rules } = inForce();
-    const canChooseHigher = cluster < Math.min(max.cluster, this.#wantedCluster);
+    const canChooseHigher = cluster < max.cluster;
     const canAdoptHigher = cluster < view.reachedVersion();
-    // The step from 0 to `FIRST_RULES` is no upgrade: `begin` takes it in any case.
-    const hasNewerRules = max.rules > Math.max(rules, FIRST_RULES);
-    return canChooseHigher || canAdoptHigher || hasNewerRules;
+    return canChooseHigher || canAdoptHigher || rules < max.rules;
   }
 
   /** Starts a round now and at intervals, until no version can rise or this server stops leading. */
   #upgradePeriodically(): void {
-    const { clock, log } = this.#options;
+    const { clock, inForce, log, newestCluster } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
     if (!log.getState().isLeader) return;
 
-    // Stop only at the wanted version. Below it, the timer keeps running even while `max` holds this leader
+    // Stop only at the newest version. Below it, the timer keeps running even while `max` holds this leader
     // back, because another group may reach a higher version, which this group must then adopt.
-    if (this.#options.inForce().cluster >= this.#wantedCluster && !this.#wantsUpgrade()) return;
+    if (inForce().cluster >= newestCluster && !this.#wantsUpgrade()) return;
     this.#timer = clock.setTimeout(() => this.#upgradePeriodically(), POLL_INTERVAL_MS);
 
     // A leader that is held back has nothing to ask in this round.
-    if (!this.#wantsUpgrade()) return;
-    // Ignore an upgrade that failed from lost leadership or overload: the next round, or the next leader, tries again.
-    this.#joinOrStartRound().catch(ignoreExpected);
-  }
-
-  /** Concurrent callers share one round. */
-  #joinOrStartRound(): Promise<void> {
-    this.#round ??= this.#runRound().finally(() => {
-      this.#round = undefined;
-    });
-    return this.#round;
+    if (!this.#wantsUpgrade() || this.#isInRound) return;
+    this.#isInRound = true;
+    // Ignore an upgrade that failed from lost leadership: the next round, or the next leader, tries again.
+    void this.#runRound()
+      .catch(ignoreExpected)
+      .finally(() => (this.#isInRound = false));
   }
 
   async #runRound(): Promise<void> {
-    const { inForce, log, propose, readBarrier, view } = this.#options;
+    const { inForce, log, propose, view } = this.#options;
     // Catch up first: after a restart, a version entry may be in the log but not applied yet.
     const isCaughtUp = log.lag?.().isCurrent === true;
-    if (!isCaughtUp) await readBarrier();
+    if (!isCaughtUp) await log.readBarrier();
 
     const peers = this.#options.peers();
     // This is undefined with a program's own engine, if that has fixed members.
     const members = log.members?.().latest;
-    const reports = this.#wantsUpgrade() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
-    const answers = reports.filter((report) => report !== null);
+    const answers = this.#wantsUpgrade() ? await this.#poll(peers) : [];
+    const reports = answers.map(({ report }) => report);
 
     // The other groups will adopt a version that this one chooses. So it may choose only if the poll has covered their
     // members too.
     const choosesVersion =
-      this.#allowedVersions(answers, peers.length).cluster > this.#adoptedVersion(answers, peers.length);
+      this.#allowedVersions(reports, peers.length).cluster > this.#adoptedVersion(reports, peers.length);
     let hasUnpolledMembers = false;
     if (choosesVersion && members !== undefined) {
       hasUnpolledMembers = (await view[Internal.hasUnpolledMembers]?.(members)) ?? false;
@@ -162,19 +144,37 @@ export class Upgrader {
 
     // Compute the versions again, because this log or another may have risen during the await above.
     const current = inForce();
-    const allowed = this.#allowedVersions(answers, peers.length);
-    const next = hasUnpolledMembers ? { ...allowed, cluster: this.#adoptedVersion(answers, peers.length) } : allowed;
-    if (next.cluster > current.cluster || next.rules > current.rules) await propose(next);
+    const allowed = this.#allowedVersions(reports, peers.length);
+    let cluster = hasUnpolledMembers ? this.#adoptedVersion(reports, peers.length) : allowed.cluster;
+    if (cluster < MIN_SERVING_VERSION) {
+      // The followers would commit the entry even if they cannot apply it, and then stop. So a majority must be able
+      // to.
+      if (!canReachFloor(answers, peers)) return await this.#giveWay(answers);
+      cluster = MIN_SERVING_VERSION;
+    }
+    if (cluster > current.cluster || allowed.rules > current.rules) await propose({ cluster, rules: allowed.rules });
   }
 
-  /** Returns a peer's report, or null if the peer has no endpoint or gives no valid reply in time. */
-  async #requestReport(peer: ClientEnd | undefined): Promise<VersionReport | null> {
-    if (peer === undefined) return null;
+  /** Leaves out the peers that have no endpoint, or give no valid reply in time. */
+  async #poll(peers: readonly Peer[]): Promise<Answer[]> {
     const { clock, method, pollTimeoutMs } = this.#options;
-    const reply = await callPeer<Reply>(clock, peer, method, [], pollTimeoutMs);
-    return reply?.[0] === Status.ok && isCount(reply[OkReplyAt.answers][0])
-      ? (reply[OkReplyAt.answers] as VersionReport)
-      : null;
+    const ask = async (peer: Peer): Promise<Answer[]> => {
+      const reply = peer.end && (await callPeer<Reply>(clock, peer.end, method, [], pollTimeoutMs));
+      const report = reply?.[0] === Status.ok ? (reply[OkReplyAt.answers] as VersionReport) : undefined;
+      return report !== undefined && isCount(maxClusterOf(report)) ? [{ ...peer, report }] : [];
+    };
+    return (await Promise.all(peers.map(ask))).flat();
+  }
+
+  /**
+   * Hands the leadership to a voter that does not support the floor, if one has answered, because that one can serve.
+   */
+  async #giveWay(answers: readonly Answer[]): Promise<void> {
+    const { log, onOldMember } = this.#options;
+    const old = answers.find(({ isVoter, report }) => isVoter && maxClusterOf(report) < MIN_SERVING_VERSION);
+    if (old === undefined) return;
+    onOldMember?.(old.id, maxClusterOf(old.report));
+    await log.transferLeadership(old.id);
   }
 
   /** Returns the cluster version that this group need not choose, because it or another group has reached it. */
@@ -187,7 +187,7 @@ export class Upgrader {
 
     // A log's first version entry may go higher: to the version of any other group, as far as the majority that has
     // answered supports it. Otherwise a new group that still lists a server which all others have removed could adopt
-    // from none of them, and would serve at version 1.
+    // from none of them, and would serve at the floor.
     const supported = Math.min(view.reachedVersion(), commonClusterVersion(others));
     return Math.max(adopted, supported);
   }
@@ -214,10 +214,7 @@ export class Upgrader {
     // no other until all servers have answered.
     const mayChooseCluster = haveAllAnswered || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
     let cluster = this.#adoptedVersion(others, peerCount);
-    if (mayChooseCluster) {
-      const chosen = Math.min(commonClusterVersion(reports), this.#wantedCluster);
-      cluster = Math.max(cluster, chosen);
-    }
+    if (mayChooseCluster) cluster = Math.max(cluster, commonClusterVersion(reports));
 
     let rules = Math.max(inForce().rules, FIRST_RULES);
     if (haveAllAnswered || isNewCluster) rules = Math.max(rules, commonRules(reports));

@@ -55,6 +55,5 @@ function behaviourAt(version: number): Behaviour {
 const BY_VERSION = Array.from({ length: CLUSTER_VERSION + 1 }, (_, version) => behaviourAt(version));
 
 export function behaviourOf({ rules: version }: WriteContext): Behaviour {
-  // A program that calls `KvStore.apply` itself may pass any number.
-  return BY_VERSION[version] ?? behaviourAt(version);
+  return BY_VERSION[Math.min(version, CLUSTER_VERSION)] as Behaviour;
 }

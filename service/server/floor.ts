@@ -1,0 +1,35 @@
+// Holds a leader's proposals and reads until its log has reached `MIN_SERVING_VERSION` (../versions.ts).
+//
+// Every proposal and every read barrier passes `Rsm`, which asks `Floor` first. So no other code has to work at an
+// older cluster version, and no new command enters a log that an older release may still have to read.
+
+export class Floor {
+  readonly #isReached: () => boolean;
+  readonly #isLeader: () => boolean;
+  #held: Promise<void> | null = null;
+  #resolve: () => void = () => {};
+
+  constructor(isReached: () => boolean, isLeader: () => boolean) {
+    this.#isReached = isReached;
+    this.#isLeader = isLeader;
+  }
+
+  /** Only a leader holds its callers. Any other server refuses them, and so sends them on to the leader. */
+  get #isHolding(): boolean {
+    return !this.#isReached() && this.#isLeader();
+  }
+
+  /** Returns null if the caller may go on, and otherwise a promise that resolves when it should ask again. */
+  hold(): Promise<void> | null {
+    if (!this.#isHolding) return null;
+    this.#held ??= new Promise((resolve) => (this.#resolve = resolve));
+    return this.#held;
+  }
+
+  /** Call it after entries were applied, and after a change of leadership. */
+  update(): void {
+    if (this.#held === null || this.#isHolding) return;
+    this.#held = null;
+    this.#resolve();
+  }
+}
