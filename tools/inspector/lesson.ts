@@ -228,9 +228,7 @@ export function planOfScenario(
     clients: script.clients(cast.clients + (sharded ? 2 : 0)),
     ...(sharded && { sharding: { mover: cast.clients, moves: script.moves } }),
     faults: script.faults,
-    // The simulator can run servers at an older protocol version, which cannot change members. An empty list of
-    // `upgrades` starts them all at the newest.
-    ...(hasMemberChanges && { members: { first: members, changes: script.changes }, upgrades: [] }),
+    ...(hasMemberChanges && { members: { first: members, changes: script.changes } }),
     electionTimeouts: script.electionTimeouts,
     chaosMs,
     // After the script, the `core` servers are healed and must make progress. That is all of them here.

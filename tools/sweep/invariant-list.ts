@@ -93,7 +93,7 @@ export const INVARIANTS = {
   ttlDowntime: "a TTL counts the time for which the cluster was down, and no more",
   /**
    * Violated when a key still exists after successive leaders have together served for twice its TTL plus a second. It
-   * is checked after healing, at cluster version 2.
+   * is checked after healing.
    */
   ttlEnds: "a TTL runs out in time, although leaders change",
   /**
@@ -335,8 +335,8 @@ export const INVARIANTS = {
   /** Violated when recovery loses or invents data. */
   recovery: "what was durable comes back",
   /**
-   * Violated when the cluster version rises above what a server supports, or an entry needs a higher cluster version
-   * than is in force.
+   * Violated when the cluster version rises above what a server supports, or the log has a command below the lowest
+   * cluster version that serves.
    */
   clusterVersion: "no entry is newer than a server supports",
   /** Violated when a leader mistakes a late reply for data loss. */

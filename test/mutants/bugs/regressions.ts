@@ -189,10 +189,4 @@ export const regressionMutants: readonly Mutant[] = [
     edits: [["tools/sweep/workload/steady-load.ts", "updateCuts?.();", ""]],
     scripts: ["test/tools/sweep/steady-load.test.ts"],
   },
-  {
-    name: "reverted-refusal-of-stored-ttl",
-    bug: "the sweep takes cluster version 2's refusal to increment a key that has a TTL for an error",
-    edits: [["tools/sweep/workload/sale.ts", " || hasMetTtl(sale, model.store, began)", ""]],
-    scripts: ["test/tools/sweep/sales.test.ts"],
-  },
 ];

@@ -119,9 +119,7 @@ test(
   async () => {
     expectWarnings();
     const drawn = generateFleetPlan(FIXED_SEED);
-    const stores = [
-      { ...drawn.stores[0], home: { size: 1, isHeld: false }, shards: 0, isHomeGroup: false, groups: [] },
-    ];
+    const stores = [{ ...drawn.stores[0], home: { size: 1 }, shards: 0, isHomeGroup: false, groups: [] }];
     // The files stay away for a random time, so several backups try to meet that.
     const steps = [1, 2, 3].flatMap((choices) => [
       { kind: "moveFiles", choices, pauseMs: 0, overlaps: true, faults: [] },

@@ -108,9 +108,10 @@ describe("plans that change the members", () => {
   });
 
   test("a target that is never reached is a violation, and shrinks to one change", async () => {
-    // At cluster version 1 the members cannot change.
-    const { upgrades: _, ...pinned } = planOf("raft", [{ type: "remove", atMs: 0, server: 4 }, ...changes.slice(2)]);
-    const plan = { ...pinned, clients: [], chaosMs: 1300, limits: { ...pinned.limits, livenessMs: 500 } };
+    // A server that is never upgraded keeps the version from rising, and the members of bare servers wait for that.
+    const planned = planOf("raft", [{ type: "remove", atMs: 0, server: 4 }, ...changes.slice(2)]);
+    const limits = { ...planned.limits, livenessMs: 500 };
+    const plan = { ...planned, upgrades: [{ server: 0, atMs: 1e6 }], clients: [], chaosMs: 1300, limits };
     const shrunk = await shrinkPlan(plan, { maxRuns: 12 });
     expect(shrunk?.outcome.violation?.rule).toBe("the members reach their target");
     expect(shrunk?.plan.members?.changes).toEqual(changes.slice(2));

@@ -1,9 +1,8 @@
 import { describe, expect, test } from "vitest";
 
-import { INCREMENT_STEP, OpKind, type TransactionStep, VersionError, type WriteOp } from "../../../kvraft/internal.js";
+import { INCREMENT_STEP, OpKind, type TransactionStep, type WriteOp } from "../../../kvraft/internal.js";
 import { ModelStore } from "../../../tools/sweep/invariants/model-store.js";
-import { hasMetTtl, Sales, type Sale } from "../../../tools/sweep/invariants/sales.js";
-import { sell } from "../../../tools/sweep/workload/sale.js";
+import { Sales, type Sale } from "../../../tools/sweep/invariants/sales.js";
 
 const STOCK = "account/stock";
 const TAKE: TransactionStep = [INCREMENT_STEP, STOCK, -1, null, null];
@@ -13,7 +12,7 @@ function shopWith(stock: number, outcome: Sale["outcome"]) {
   const store = new ModelStore();
   const sales = new Sales();
   const apply = (...steps: TransactionStep[]) =>
-    store.apply([OpKind.transaction, [], steps, []] as WriteOp, { limits: {}, rules: 5 });
+    store.apply([OpKind.transaction, [], steps, []] as WriteOp, { limits: {} });
   const commit = ({ order }: Sale, ...steps: TransactionStep[]) => apply(...steps, [OpKind.put, order, "sold"]);
   commit(sales.begin([{ kind: "put", key: STOCK, value: stock }]), [OpKind.put, STOCK, String(stock)]);
   const sale = sales.begin([
@@ -82,39 +81,10 @@ describe("the oracle of sales", () => {
     expect(shop.check()).toContain("changes account/other, which none of its steps writes");
   });
 
-  test.each([
-    [1024, 5, null],
-    [1025, 5, "the sale of account/orders/0 is too large for cluster version 5"],
-    [1025, 6, null],
-  ])("judges %i writes at cluster version %i", (writes, rules, problem) => {
-    const store = new ModelStore();
-    const sales = new Sales();
-    const { order } = sales.begin([{ kind: "spread", prefix: STOCK, keys: 1, count: writes - 1 }]);
-    const steps = [
-      [OpKind.put, `${STOCK}0`, String(writes - 1)],
-      [OpKind.put, order, "sold"],
-    ];
-    store.apply([OpKind.transaction, [], steps, []] as WriteOp, { limits: {}, rules });
-    expect(sales.check(store)).toBe(problem);
-  });
-
   test("notices a key that survives a range delete", () => {
     const shop = shopWith(3, "not done");
     shop.commitAs(shop.sales.begin([{ kind: "deleteRange", prefix: STOCK }]));
     expect(shop.check()).toContain("leaves 3 with no lease in account/stock, in place of nothing");
-  });
-
-  test("finds a TTL only on an incremented key, and only since the sale began", () => {
-    const { apply, sale, store } = shopWith(3, "not done");
-    apply([OpKind.put, "account/other", "1", 7, 1000]);
-    expect(hasMetTtl(sale, store, 1)).toBe(false);
-
-    apply([OpKind.put, STOCK, "3", 8, 1000]);
-    const withTtl = store.revision;
-    expect(hasMetTtl(sale, store, withTtl)).toBe(true);
-    apply([OpKind.put, STOCK, "3"]);
-    expect(hasMetTtl(sale, store, withTtl)).toBe(true);
-    expect(hasMetTtl(sale, store, withTtl + 1)).toBe(false);
   });
 
   test("accepts a refusal only if the stock was sold out", () => {
@@ -127,26 +97,3 @@ describe("the oracle of sales", () => {
     expect(problemAt(1)).toContain("no revision from 1 to 1 explains");
   });
 });
-
-test.each([
-  { clusterVersion: 2, hasTtl: true, outcome: "excused" },
-  { clusterVersion: 2, hasTtl: false, outcome: "reported" },
-  { clusterVersion: 3, hasTtl: true, outcome: "reported" },
-])(
-  "at cluster version $clusterVersion, a sale's VersionError is $outcome if its key has a TTL: $hasTtl",
-  async ({ clusterVersion, hasTtl, outcome }) => {
-    const store = new ModelStore();
-    const lifetime = hasTtl ? [7, 1000] : [];
-    const put = [OpKind.put, STOCK, "3", ...lifetime];
-    store.apply([OpKind.transaction, [], [put], []] as WriteOp, { limits: {}, rules: clusterVersion });
-    const context = { modelOf: () => ({ store }), sales: new Sales(), hasHeldGroups: false };
-    const clerk = { transaction: () => Promise.reject(new VersionError("the cluster version is too low")) };
-
-    const sold = sell(context, clerk, [{ kind: "increment", key: STOCK, by: 1 }], {});
-    if (outcome === "excused") {
-      await expect(sold).resolves.toBeUndefined();
-    } else {
-      await expect(sold).rejects.toThrow(VersionError);
-    }
-  },
-);

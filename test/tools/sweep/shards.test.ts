@@ -53,7 +53,6 @@ function moving(shards: object = {}, more: object = {}): Plan {
     chaosMs: 900,
     hasRevisions: true,
     interventions: [],
-    upgrades: [],
     kv: { ...group.kv, maxReplyBytes: undefined },
     limits: { livenessMs: 3000, eventsPerSecond: 100_000 },
     clients: [{ operations: Array.from({ length: 7 }, (_, i) => append("f/k", i)) }],

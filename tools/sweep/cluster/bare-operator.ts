@@ -12,12 +12,12 @@ import {
   type Member,
   type MemberList,
 } from "../../../consensus/index.js";
-import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { fieldsOf } from "../../../storage/index.js";
 import { serverName } from "../../../sim/internal.js";
 import { describeMembers } from "../invariants/members.js";
 import type { MemberChange, MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
+import { finalClusterVersion } from "../plan/upgrades.js";
 import type { KvMachine } from "./machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { finalCore, POLL_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
@@ -217,7 +217,8 @@ export class BareOperator implements Operator, ClusterObserver {
   #isAtRest(victim: KvMachine): boolean {
     // A disk that is lost during a rolling upgrade could never be replaced: the upgrade waits for all members, and a
     // change of the members waits for the upgrade.
-    const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.versions.cluster === CLUSTER_VERSION;
+    const version = finalClusterVersion(this.#sim.plan);
+    const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.versions.cluster === version;
     const voters = this.#target.members.filter(({ isVoter }) => isVoter);
     const informed = voters.filter(({ id }) => id !== victim.number && this.#hasTarget(id) && isUpgraded(id));
     return 2 * informed.length > voters.length && this.#isTargetKnown();

@@ -3,9 +3,9 @@
 
 import type { KVReplica } from "../../../kvraft/internal.js";
 import { Reconciler, resolveReplicaConfig, type DesiredMembers, type MemberOptions } from "../../../consensus/index.js";
-import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { serverName, type Host, type Process } from "../../../sim/internal.js";
 import type { Plan } from "../plan/plan.js";
+import { finalClusterVersion } from "../plan/upgrades.js";
 
 /** How often a bare server looks for new desired members. */
 const WAKE_MS = 50;
@@ -52,7 +52,7 @@ export function reconcile({ clock, me }: Process, kv: KVReplica, { desiredAt, on
     log: kv.raft,
     clock,
     // The members change only after the upgrade, because the check in upgrades.ts tracks only the initial members.
-    desired: () => (kv.versions.cluster >= CLUSTER_VERSION ? desiredAt(me) : null),
+    desired: () => (kv.versions.cluster >= finalClusterVersion(plan) ? desiredAt(me) : null),
     electionTimeoutMs: resolveReplicaConfig(plan.raft).electionTimeoutMinMs,
     onError: (error) => onError(me, error),
   });

@@ -19,7 +19,7 @@ import { memberOptions, reconcile, type MembersContext } from "./changing-member
 import type { LostPart } from "../plan/faults.js";
 import type { Program, ProgramWatch } from "./program.js";
 import { leavesGarbage } from "../plan/sales.js";
-import { maxClusterVersionAt } from "../plan/upgrades.js";
+import { finalClusterVersion, maxClusterVersionAt } from "../plan/upgrades.js";
 
 const RESTART_MS = 100;
 const DIRECTORY = "/data";
@@ -104,6 +104,7 @@ export class KvMachine extends Machine {
     const process = {
       ...booted,
       [Internal.applySlice]: plan.applySlice,
+      [Internal.newestClusterVersion]: finalClusterVersion(plan),
       ...this.wallClock.runtimeFor(plan, runtime.clock),
     };
     this.process = process;

@@ -12,14 +12,7 @@ import type { MemberCommands, MembersReport, Program } from "./program.js";
 /** The pause before a call is repeated. */
 const RETRY_MS = 100;
 /** The error codes after which the cluster may accept the same change later. */
-const PASSING = new Set([
-  "NODE_UNREACHABLE",
-  "NODE_TOO_SMALL",
-  "NO_MAJORITY",
-  "VERSION_TOO_LOW",
-  "UNAVAILABLE",
-  "TIMEOUT",
-]);
+const PASSING = new Set(["NODE_UNREACHABLE", "NODE_TOO_SMALL", "NO_MAJORITY", "UNAVAILABLE", "TIMEOUT"]);
 /** The error codes of a change that does not fit the members. */
 const UNFIT = new Set(["NO_SUCH_MEMBER", "MEMBER_EXISTS", "NODE_NOT_JOINING"]);
 /** The host number of the operator's machine, which is above those of all clients. */

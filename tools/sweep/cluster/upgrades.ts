@@ -1,21 +1,14 @@
-// The rolling upgrade of a simulated run. Until its restart, a server is pinned: it supports only an old cluster
-// version.
+// The rolling upgrade of a simulated run. Until its restart, a server is pinned: it supports only this release's
+// cluster version, and not yet the next.
 
-import { minClusterVersion, type WriteOp } from "../../../kvraft/internal.js";
-import {
-  BatchAt,
-  batchesIn,
-  CLUSTER_VERSION,
-  EntryKind,
-  PlainEntryAt,
-  TaggedRulesEntryAt,
-} from "../../../service/internal.js";
+import { CLUSTER_VERSION, EntryKind, MIN_SERVING_VERSION, TaggedRulesEntryAt } from "../../../service/internal.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
+import { finalClusterVersion } from "../plan/upgrades.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
 /**
  * Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not
- * apply.
+ * apply, nor a command below the lowest cluster version that serves.
  */
 export class Upgrades implements ClusterObserver {
   readonly #sim: SimulatedCluster;
@@ -43,13 +36,13 @@ export class Upgrades implements ClusterObserver {
 
   /** False while every server is healed and upgraded, but the cluster version has not risen yet. */
   get isDone(): boolean {
-    const { cluster, core } = this.#sim;
+    const { cluster, core, plan } = this.#sim;
     if (core.others.length > 0 || this.#pinned.size > 0) return true;
-    return core.servers.every((server) => cluster.machine(server).kv?.versions.cluster === CLUSTER_VERSION);
+    return core.servers.every((server) => cluster.machine(server).kv?.versions.cluster === finalClusterVersion(plan));
   }
 
   started({ server, stored }: ClusterEventOf<"started">): void {
-    if (this.#sim.cluster.machine(server).maxClusterVersion < CLUSTER_VERSION) return;
+    if (this.#sim.cluster.machine(server).maxClusterVersion < finalClusterVersion(this.#sim.plan)) return;
     this.#pinned.delete(server);
     if (this.#sim.cluster.machine(server).isJoining) return;
     this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
@@ -58,24 +51,19 @@ export class Upgrades implements ClusterObserver {
   applied({ server, index, entry }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
-    // A rules entry with four fields carries the cluster version.
-    if (entry[0] === EntryKind.rules && entry.length === 4) {
-      this.#version = entry[TaggedRulesEntryAt.clusterVersion];
-      // A server that has been removed no longer holds the version back.
-      const members = this.#sim.cluster.machine(server).kv?.raft.members().committed.members;
-      const isMember = (each: number): boolean => members?.some(({ id }) => id === each) ?? true;
-      const pinned = this.#mayBeNew ? undefined : [...this.#pinned].find(isMember);
-      const { upgradeFrom = 1 } = this.#sim.plan;
-      if (pinned !== undefined && this.#version > upgradeFrom) {
-        this.#fail(`entry ${index} begins version ${this.#version}, but server ${pinned} supports only ${upgradeFrom}`);
-      }
+    if (entry[0] !== EntryKind.rules) {
+      if (this.#version < MIN_SERVING_VERSION) this.#fail(`entry ${index} is a command of version ${this.#version}`);
+      return;
     }
-    const writes =
-      entry[0] === EntryKind.plain
-        ? [entry[PlainEntryAt.command]]
-        : batchesIn<WriteOp>(entry).flatMap((batch) => batch[BatchAt.slots]);
-    const needed = Math.max(...writes.map((write) => (write === null ? 1 : minClusterVersion(write))));
-    if (needed > this.#version) this.#fail(`entry ${index} needs version ${needed}, but ${this.#version} is in force`);
+
+    // A rules entry with four fields carries the cluster version.
+    if (entry.length === 4) this.#version = entry[TaggedRulesEntryAt.clusterVersion];
+    if (this.#version <= CLUSTER_VERSION || this.#mayBeNew) return;
+    // A server that has been removed no longer holds the version back.
+    const members = this.#sim.cluster.machine(server).kv?.raft.members().committed.members;
+    const pinned = [...this.#pinned].find((each) => members?.some(({ id }) => id === each) ?? true);
+    if (pinned === undefined) return;
+    this.#fail(`entry ${index} begins version ${this.#version}, but server ${pinned} supports only ${CLUSTER_VERSION}`);
   }
 
   #fail(message: string): void {

@@ -10,8 +10,6 @@ import { foldersOf } from "./verdict.js";
 const LASTING_TTL_MS = 10 * MAX_CLOCK_ERROR_MS;
 
 const lastingKeysOf = (store: Store): string[] => foldersOf(store, "lasting").map((folder) => `${folder}/key`);
-/** A cluster that `isHeld` is pinned to cluster version 2, so its store is exempt from these checks. */
-const hasDeadlines = ({ sites }: Store): boolean => sites.every(({ isHeld }) => !isHeld);
 
 export class FleetClocks {
   readonly #fleet: Fleet;
@@ -41,7 +39,6 @@ export class FleetClocks {
 
   /** Checks a store after all faults have ended. */
   async check(store: Store): Promise<void> {
-    if (!hasDeadlines(store)) return;
     const checked = this.#viewOf(store);
     await this.#checkLastingKeys(store, checked);
     for (const check of this.#plan.checks) await checkClocks(checked, check);

@@ -19,7 +19,6 @@ export const STEP_WEIGHTS = {
   killSpares: 3,
   mistake: 1,
   oldNode: 3,
-  upgrade: 4,
   joinGroup: 3,
   leaveGroup: 3,
   abandonGroup: 4,

@@ -179,10 +179,8 @@ export class Fleet {
     const { secret = this.secret, host = this.operatorHost, nodes = site.addresses, ...others } = options;
     const runtime = { clock: this.clock, random: this.makeRandom(), timeOfDay: this.timeOfDay };
     const logger = this.#loggerOf(`${host.name} of ${site.name}`);
-    const { clusterId } = site;
     return connect({
       nodes,
-      clusterId,
       secret,
       runtime,
       sockets: socketsOf(host),

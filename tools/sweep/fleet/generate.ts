@@ -21,11 +21,9 @@ const DNS_BOUNDS = { withinMs: 15_000, deadNameMs: 5000, mayStaySlow: false };
 export function generateFleetPlan(seed: number, engine: EngineName = "raft"): FleetPlan {
   const root = forkRandom(new SeededRandom(seed), "fleet");
   const random = forkRandom(root, "stores");
-  // The probability that a cluster is held.
-  const holdRate = pick(random, [0, 0, 0, 0.6]);
   const isSharded = chance(random, 0.45);
-  const stores = [isSharded ? generateShardedStore(random, holdRate) : generateStore(random, holdRate)];
-  if (chance(random, isSharded ? 0.15 : 0.6)) stores.push(generateStore(random, holdRate));
+  const stores = [isSharded ? generateShardedStore(random) : generateStore(random)];
+  if (chance(random, isSharded ? 0.15 : 0.6)) stores.push(generateStore(random));
   const clocks = generateClocks(seed, CLOCK_WINDOW_MS);
   const dns = generateDns(seed, DNS_BOUNDS);
   const lasting = forkRandom(root, "lasting conditions");
@@ -52,22 +50,22 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
   return plan.maxRaftState === LARGE_LOG_BYTES && chance(lasting, 0.5) ? { ...plan, earlySnapshots: true } : plan;
 }
 
-function generateCluster(random: Random, holdRate: number, sizes: readonly number[]): ClusterPlan {
-  return { size: pick(random, sizes), isHeld: chance(random, holdRate) };
+function generateCluster(random: Random, sizes: readonly number[]): ClusterPlan {
+  return { size: pick(random, sizes) };
 }
 
 function generateProgram(random: Random, api: ProgramPlan["api"]): ProgramPlan {
   return { api, addresses: pick(random, ["one", "all", "outdated"]), coordinates: chance(random, 0.5) };
 }
 
-function generateStore(random: Random, holdRate: number): StorePlan {
+function generateStore(random: Random): StorePlan {
   const programs = [generateProgram(random, "clerk"), generateProgram(random, pick(random, ["clerk", "etcd", "etcd"]))];
-  const home = generateCluster(random, holdRate, [1, 2, 3, 3, 3]);
+  const home = generateCluster(random, [1, 2, 3, 3, 3]);
   return { home, shards: 0, isHomeGroup: false, groups: [], programs };
 }
 
-function generateShardedStore(random: Random, holdRate: number): StorePlan {
-  const cluster = (): ClusterPlan => generateCluster(random, holdRate, [1, 1, 1, 2, 3]);
+function generateShardedStore(random: Random): StorePlan {
+  const cluster = (): ClusterPlan => generateCluster(random, [1, 1, 1, 2, 3]);
   const isHomeGroup = chance(random, 0.6);
   const groups = Array.from({ length: isHomeGroup ? 1 : random.int(1, 2) }, cluster);
   const programs = [generateProgram(random, "clerk"), generateProgram(random, "clerk")];
@@ -77,8 +75,7 @@ function generateShardedStore(random: Random, holdRate: number): StorePlan {
 function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[] {
   const isPossible = (kind: StepKind): boolean => {
     if (kind === "rotateSecret") return false;
-    if (SHARD_STEPS.includes(kind)) return stores.some(({ shards }) => shards > 0);
-    return kind !== "upgrade" || stores.some(({ home, groups }) => [home, ...groups].some(({ isHeld }) => isHeld));
+    return !SHARD_STEPS.includes(kind) || stores.some(({ shards }) => shards > 0);
   };
   // Each kind is left out of some plans, so that the others come more often and meet (swarm testing).
   const kinds = STEP_KINDS.filter((kind) => isPossible(kind) && (kind === "replace" || chance(random, 0.6)));

@@ -37,9 +37,6 @@ export const nameOf = ({ site, address }: Service): string => `${site.name} node
 export class Site {
   readonly name: string;
   readonly store: Store;
-  readonly clusterId: string;
-  /** Whether the nodes are held at cluster version 2. */
-  isHeld: boolean;
   /** Whether the cluster is a shard group of its store, under its own name. */
   isGroup = false;
   /** The members as of the last finished command. */
@@ -55,12 +52,9 @@ export class Site {
   /** Called before a replica of this cluster is rebuilt. */
   onRebuild: ((member: Service) => void) | undefined;
 
-  /** Only the name tells clusters at version 2 apart, so a held cluster has its own, as the manual advises. */
-  constructor(name: string, store: Store, isHeld: boolean, clusterId = isHeld ? name : "kvraft") {
+  constructor(name: string, store: Store) {
     this.name = name;
     this.store = store;
-    this.isHeld = isHeld;
-    this.clusterId = clusterId;
   }
 
   get voters(): Service[] {
@@ -88,7 +82,7 @@ export interface Backup {
   readonly bytes: readonly Uint8Array[];
   readonly beganAtMs: number;
   /** The clusters in the file, the one with the map first. */
-  readonly sites: readonly Pick<Site, "name" | "clusterId" | "isGroup">[];
+  readonly sites: readonly Pick<Site, "name" | "isGroup">[];
   readonly guests: ReadonlyMap<string, Guest>;
 }
 
@@ -148,6 +142,3 @@ export class Store {
     return [this.shardMap, this.guests, ...this.sites];
   }
 }
-
-/** The cluster version of a site that `isHeld`: the last one in which a cluster has no identity. */
-export const HELD_VERSION = 2;

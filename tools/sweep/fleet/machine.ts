@@ -131,7 +131,6 @@ export class FleetMachine extends Machine {
       isManaged: true,
       ...settings,
       myid: address.id,
-      clusterId: site.clusterId,
       ...this.secrets,
       runtime: { ...process, ...memoryOfNode(this.#context.heapsMib, address.id) },
       disk: process.disk,

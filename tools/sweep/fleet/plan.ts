@@ -22,6 +22,7 @@ import {
   heapsPlan,
   ms,
   networkPlan,
+  unusedHold,
   type Of,
 } from "../index.js";
 import { STEP_KINDS } from "./features.js";
@@ -35,11 +36,7 @@ export const FAULT_SERVERS = 4;
  */
 export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
 
-const cluster = requiredFields({
-  size: integer(1, 5),
-  /** If true, the nodes are held at cluster version 2, that of release 0.2.0, until an `upgrade` step. */
-  isHeld: boolean,
-});
+const cluster = requiredFields({ size: integer(1, 5) }, { isHeld: unusedHold });
 export type ClusterPlan = Of<typeof cluster>;
 
 const program = requiredFields({
@@ -139,9 +136,8 @@ export function machinesOf(stores: readonly StorePlan[]): number {
 /** Summarizes a plan in one line. */
 export function describeFleet(plan: FleetPlan): string {
   const { clocks, dns, earlySnapshots, engine, heapsMib, machines, slowSyncMs, stores, steps } = plan;
-  const sizeOf = ({ size, isHeld }: ClusterPlan): string => `${size}${isHeld ? " (version 2)" : ""}`;
   const storeOf = ({ home, groups, shards }: StorePlan): string =>
-    `${shards === 0 ? "a store" : `${shards} shards`} on ${[home, ...groups].map(sizeOf).join(" + ")}`;
+    `${shards === 0 ? "a store" : `${shards} shards`} on ${[home, ...groups].map(({ size }) => size).join(" + ")}`;
   const faults = steps.reduce((sum, each) => sum + each.faults.length, 0);
   return [
     `${machines} machines of ${engine}`,

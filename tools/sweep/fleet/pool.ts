@@ -2,7 +2,7 @@
 
 import type { Random } from "../../../runtime/index.js";
 import { chance, pick } from "../index.js";
-import { HELD_VERSION, type Service, type Site } from "./inventory.js";
+import type { Service, Site } from "./inventory.js";
 import type { FleetMachine } from "./machine.js";
 
 const PORT = 7000;
@@ -50,7 +50,7 @@ export class Pool {
       site,
       machine,
       address: { id, host: machine.host.name, port: PORT },
-      settings: { dataDir: this.makeDataDir(), ...(site.isHeld && { maxClusterVersion: HELD_VERSION }) },
+      settings: { dataDir: this.makeDataDir() },
       isVoter: true,
       isRemoved: false,
       hasLostData: false,

@@ -91,16 +91,13 @@ export async function usersProblem(fleet: Fleet, store: Store): Promise<string |
   return problem;
 }
 
-/**
- * Describes a cluster that remembers other removed users than the one with the shard map. A cluster below cluster
- * version 3 remembers none, and is exempt.
- */
+/** Describes a cluster that remembers other removed users than the one with the shard map. */
 async function removedProblem(fleet: Fleet, { sites }: Store): Promise<string | null> {
   if (sites.length < 2) return null;
   const read = (site: Site) => fleet.command(site, "user list", ({ users }) => users.read(USERS_TIMEOUT_MS));
   const replies = await Promise.all(sites.map(read));
   const names = replies.map(({ removed }) => removed.toSorted().join(", "));
-  const odd = replies.findIndex(({ remembersRemoved }, i) => remembersRemoved && names[i] !== names[0]);
+  const odd = names.findIndex((each) => each !== names[0]);
   return odd < 0 ? null : `${sites[odd]?.name} remembers the removal of [${names[odd]}], and should of [${names[0]}]`;
 }
 

@@ -1,8 +1,7 @@
 // The reference model of the key/value store. Simulated runs apply each committed command to it too
 // (reference-model.ts), and compare the real store's results, lists and watches with it.
 //
-// A command is a tuple that begins with its `OpKind`. The cluster version, which the `StateMachine` interface calls
-// `rules`, decides some details of the store's behaviour.
+// A command is a tuple that begins with its `OpKind`.
 
 import type { ApplyContext, StateMachine } from "../../../service/internal.js";
 import {
@@ -38,18 +37,12 @@ import type { Branches, EtcdOp, EtcdRow, EtcdTxnResult, Failed, Int64 } from "..
 import { runTxn } from "./model-etcd.js";
 import { bytesOf, decodeKey } from "./model-keys.js";
 
-/**
- * The cluster version that introduces each feature. The model does not use the product's table, so that it would notice
- * a mistake there.
- */
-const SINCE = { byteKeys: 2, etcdApi: 2 };
-
 type Stored = Omit<Entry, "lease">;
 
 /** The state of a key at one revision: its value, versions and lease. It is immutable. */
 export interface KeyState extends Stored {
   readonly lease: Int64;
-  /** The version that etcd's API shows. It begins at 1, unless the key was created at cluster version 1. */
+  /** The version that etcd's API shows. It begins at 1. */
   readonly etcdVersion: number;
 }
 
@@ -63,8 +56,6 @@ interface Lease {
 /** The changes of one revision: each key once, with its state before and after. Null means absent. */
 export interface Revision {
   readonly revision: number;
-  /** The cluster version that was in force. */
-  readonly clusterVersion: number;
   readonly before: ReadonlyMap<string, KeyState | null>;
   readonly after: ReadonlyMap<string, KeyState | null>;
 }
@@ -76,7 +67,7 @@ interface Copy {
   readonly deletedVersion: number;
 }
 
-type Context = Pick<ApplyContext, "limits"> & { readonly rules?: number };
+type Context = Pick<ApplyContext, "limits">;
 
 /** The changes of the command that is being applied. They become a `Revision` unless they are empty. */
 type Draft = { before: Map<string, KeyState | null>; after: Map<string, KeyState | null> };
@@ -97,8 +88,6 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   compacted = 0;
   /** Called with each of etcd's commands that is applied. */
   onEtcd: (op: EtcdOp, result: number | EtcdTxnResult | Failed) => void = () => {};
-  /** The cluster version in force. */
-  clusterVersion = 0;
   /** The highest version of any deleted key. A new key's version begins above it. */
   #deletedVersion = 0;
   /** The term of the latest lease checkpoint. Expiries from earlier terms are ignored. */
@@ -128,18 +117,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return found.toSorted((a, b) => (this.#precedes(a.key, b.key) ? -1 : 1));
   }
 
-  onRules(clusterVersion: number): void {
-    this.clusterVersion = clusterVersion;
-  }
-
   /** Moves the store to another group, whose terms have nothing to do with the earlier ones. */
   onMoved(): void {
     this.#leaseTerm = 0;
   }
 
-  /** Keys sort by their bytes from cluster version 2 on. */
+  /** Keys sort by their bytes. */
   #precedes(key: string, other: string): boolean {
-    return this.clusterVersion < SINCE.byteKeys ? key < other : bytesOf(key) < bytesOf(other);
+    return bytesOf(key) < bytesOf(other);
   }
 
   #isBetween(key: string, from: string, to: string): boolean {
@@ -151,8 +136,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return this.at(revision, "").map(etcdRowOf);
   }
 
-  apply(written: WriteOp, { limits, rules: clusterVersion = this.clusterVersion }: Context): WriteResult {
-    this.clusterVersion = clusterVersion;
+  apply(written: WriteOp, { limits }: Context): WriteResult {
     const op = written as WriteOp | LeaderOp;
     if (op[0] === OpKind.checkpoint) {
       this.#leaseTerm = Math.max(this.#leaseTerm, op[CheckpointAt.term]);
@@ -167,7 +151,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     this.#draft = { before: new Map(), after: new Map() };
     const outcome = this.#execute(op);
     if (this.#draft.before.size > 0) {
-      this.revisions.push({ revision: this.revision + 1, clusterVersion, ...this.#draft });
+      this.revisions.push({ revision: this.revision + 1, ...this.#draft });
     }
     if ((limits.historyBytes ?? 0) === 0) this.rememberedFrom = this.revision + 1;
     // Most results contain the new revision, so they can be built only now.
@@ -242,14 +226,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.etcdGrant:
       case OpKind.etcdRevoke: {
         // The first of these commands raises an empty store to revision 1, which changes no key.
-        if (this.revision === 0) {
-          this.revisions.push({
-            revision: 1,
-            clusterVersion: this.clusterVersion,
-            before: new Map(),
-            after: new Map(),
-          });
-        }
+        if (this.revision === 0) this.revisions.push({ revision: 1, before: new Map(), after: new Map() });
         const result = this.#applyEtcd(op);
         this.onEtcd(op, result);
         return result;
@@ -383,8 +360,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const item = this.items.get(key);
     const modified = this.revision + 1;
     const version = (item?.version ?? this.#deletedVersion) + 1;
-    const firstEtcdVersion = this.clusterVersion < SINCE.etcdApi ? version : 1;
-    const etcdVersion = item === undefined ? firstEtcdVersion : item.etcdVersion + 1;
+    const etcdVersion = (item?.etcdVersion ?? 0) + 1;
     this.#set(key, { key, value, version, etcdVersion, created: item?.created ?? modified, modified, lease });
     return version;
   }

@@ -3,7 +3,6 @@
 // transfer has restored wrongly.
 
 import { runToEnd } from "../../../runtime/index.js";
-import { supports } from "../../../service/internal.js";
 import { etcdRowOf, EtcdTxnResultAt, fromStored, isFailed, readTxn, StepKind } from "../../../kvraft/internal.js";
 import type { EtcdRow, KvStore, LocalRangeResult, RangeStep } from "../../../kvraft/internal.js";
 import { bytesOf } from "./model-keys.js";
@@ -27,8 +26,7 @@ export function wrongPastIn(store: KvStore, model: ModelStore): string | null {
 /** Compares each key's value, version and recorded size. The size decides where a page ends, and encoders trust it. */
 function wrongKeyAt({ view }: KvStore, model: ModelStore, revision: number): string | null {
   for (const { key, value, version } of model.at(revision, "")) {
-    const stored = supports(view.clusterVersion, "byteKeys") ? bytesOf(key) : view.encodeKey(key);
-    const item = view.history.itemAt(stored, revision, (each) => view.items.get(each));
+    const item = view.history.itemAt(bytesOf(key), revision, (each) => view.items.get(each));
     const found = showData(item && [fromStored(item.value), item.bytes, item.version]);
     const expected = showData([value, Buffer.byteLength(value), version]);
     if (found !== expected) return `has ${found} as the value, size and version of ${key}, and not ${expected}`;
@@ -37,7 +35,7 @@ function wrongKeyAt({ view }: KvStore, model: ModelStore, revision: number): str
 }
 
 function wrongRangeAt({ view }: KvStore, model: ModelStore, revision: number): string | null {
-  if (!supports(view.clusterVersion, "etcdApi") || revision < view.compacted) return null;
+  if (revision < view.compacted) return null;
   const everything: RangeStep = [StepKind.range, "", "\0", 0, revision, 0, 0, 0, 0, 0, 0, 0];
   const result = runToEnd(readTxn(view, [[], [everything], []]));
   if (isFailed(result)) return "fails a range on etcd's port";

@@ -6,7 +6,6 @@ import { EntryKind, PlainEntryAt, Sessions, type Result, type Results } from "..
 import {
   ExpireAt,
   OpKind,
-  RevokeAt,
   type Int64,
   type LeaderOp,
   type WriteOp,
@@ -61,8 +60,6 @@ export class ReferenceModel extends FastClocks implements StoreModel {
   readonly #calls: Map<string, number> | undefined;
   /** The time at which a log first reached each index. */
   readonly #appendedAtMs: number[] = [];
-  /** The time at which each term's leader was elected. */
-  readonly #terms = new Map<number, number>();
 
   constructor({ chaosMs, clocks, expiryLoad, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
     super();
@@ -87,7 +84,6 @@ export class ReferenceModel extends FastClocks implements StoreModel {
   }
 
   stepped({ state, atMs }: ClusterEventOf<"stepped">): void {
-    if (state.role === "leader" && !this.#terms.has(state.term)) this.#terms.set(state.term, atMs);
     this.#onLogEnd(state.log.lastIndex, atMs);
   }
 
@@ -103,7 +99,7 @@ export class ReferenceModel extends FastClocks implements StoreModel {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     const op = entry[0] === EntryKind.plain ? (entry[PlainEntryAt.command] as WriteOp | LeaderOp) : undefined;
-    const due = op?.[0] === OpKind.expire ? op[ExpireAt.leases] : op?.[0] === OpKind.revoke ? [op[RevokeAt.lease]] : [];
+    const due = op?.[0] === OpKind.expire ? op[ExpireAt.leases] : [];
     const ending = due.filter((lease) => this.store.leases.has(lease));
     const own = this.#sessions.apply(entry, { index, term });
     if (!isSame(own, answers)) {
@@ -114,16 +110,14 @@ export class ReferenceModel extends FastClocks implements StoreModel {
         this.#grants.set(lease, { atMs: this.#calledAt(lease, ttlMs, index) ?? begunAtMs, ttlMs });
       }
     }
-    // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
-    const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);
-    for (const lease of ending) if (!this.store.leases.has(lease)) this.#checkEnd(lease, ledSince, atMs);
+    for (const lease of ending) if (!this.store.leases.has(lease)) this.#checkEnd(lease, atMs);
   }
 
-  /** The leader has ended a lease, whose TTL counts from its grant or from `ledSince`, whichever is later. */
-  #checkEnd(lease: Int64, ledSince: number, atMs: number): void {
+  /** The leader has ended a lease, whose TTL counts from its grant, across all changes of the leader. */
+  #checkEnd(lease: Int64, atMs: number): void {
     const grant = this.#grants.get(lease);
     if (grant === undefined) return;
-    const since = Math.max(grant.atMs, ledSince);
+    const since = grant.atMs;
     if (atMs - since >= grant.ttlMs * (1 - SPEEDS) || this.wasFastSince(since)) return;
     const keys = [...(this.store.revisions.at(-1)?.after.keys() ?? [])].join(", ");
     // The keys in this folder may meet a majority of wrong clocks, so workload/clock-check.ts checks them instead.

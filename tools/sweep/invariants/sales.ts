@@ -1,17 +1,13 @@
 // Checks the transactions that increment keys at their commit. In a simulated run, buyers make such sales
 // (workload/sale.ts), and this file compares their planned steps and their outcomes with the reference model's
-// revisions. It never looks at a command, so it also checks a client that reads the keys and puts the sums.
+// revisions. It never looks at a command, so it also checks how the client builds one.
 
 import type { Int64 } from "../../../kvraft/internal.js";
-import { supports } from "../../../service/internal.js";
 import { ACCOUNTS, type SaleStep } from "../plan/workers.js";
 import type { KeyState, ModelStore, Revision } from "./model-store.js";
 
 /** The prefix under which each sale puts a key of its own. */
 const ORDERS = `${ACCOUNTS}orders/`;
-
-/** The most writes of a transaction below cluster version 6. */
-const MAX_SMALL_WRITES = 1024;
 
 /** One call in the transaction of a sale. */
 type Call = Exclude<SaleStep, { kind: "spread" }>;
@@ -26,8 +22,6 @@ export interface Sale {
   /** The key of its order. */
   readonly order: string;
   readonly steps: readonly Call[];
-  /** Whether it has too many writes for cluster version 5. No sale near that limit puts or deletes a key twice. */
-  readonly isLarge: boolean;
   /** The values that the last attempt has read, by the position of the step. */
   readonly seen: Map<number, string>;
   /** The outcome reported to the client. "open" means that it got no result, or an unknown outcome. */
@@ -58,9 +52,7 @@ export class Sales {
 
   begin(planned: readonly SaleStep[]): Sale {
     const steps = planned.flatMap(callsOf);
-    // The order is a write too.
-    const isLarge = steps.filter(({ kind }) => kind !== "get").length + 1 > MAX_SMALL_WRITES;
-    const sale: Sale = { order: `${ORDERS}${this.#all.length}`, steps, isLarge, seen: new Map(), outcome: "open" };
+    const sale: Sale = { order: `${ORDERS}${this.#all.length}`, steps, seen: new Map(), outcome: "open" };
     this.#all.push(sale);
     return sale;
   }
@@ -88,15 +80,6 @@ export class Sales {
   }
 }
 
-/** Whether a key that the sale increments has had a TTL at some revision from `began` on. */
-export function hasMetTtl({ steps }: Sale, store: ModelStore, began: number): boolean {
-  const incremented = new Set(steps.flatMap((step) => (step.kind === "increment" ? [step.key] : [])));
-  for (let revision = began; revision <= store.revision; revision++) {
-    if (store.at(revision, ACCOUNTS).some(({ key, lease }) => lease !== 0 && incremented.has(key))) return true;
-  }
-  return false;
-}
-
 const keysWrittenBy = (step: Call): string[] => (step.kind === "get" || step.kind === "deleteRange" ? [] : [step.key]);
 
 function callsOf(step: SaleStep): Call[] {
@@ -117,10 +100,7 @@ function wrongOutcome(sale: Sale, store: ModelStore): string | null {
 }
 
 function wrongCommit(sale: Sale, commit: Revision, store: ModelStore): string | null {
-  const { revision, clusterVersion } = commit;
-  if (sale.isLarge && !supports(clusterVersion, "largeTransactions")) {
-    return `is too large for cluster version ${clusterVersion}`;
-  }
+  const { revision } = commit;
   const before = itemsAt(store, revision - 1);
   const after = itemsAt(store, revision);
   const { writes, bounds, wrongRead } = effectOf(sale, before);

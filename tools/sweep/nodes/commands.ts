@@ -3,12 +3,11 @@
 
 import { hasReached } from "../../../consensus/index.js";
 import type { KvClient, KvNode, NodeAddress } from "../../../server/internal.js";
-import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { describeMembers, type MemberCommands, type MembersReport } from "../index.js";
 
 /**
  * Returns the operator's calls. `running` holds the node of each machine's latest boot. The calls add the id of each
- * node that they remove to `removals`.
+ * node that they remove to `removals`. The report is unfinished until all members are at `clusterVersion`.
  */
 export function commandsOf(
   client: KvClient,
@@ -16,6 +15,7 @@ export function commandsOf(
   founders: readonly NodeAddress[],
   running: ReadonlyMap<number, KvNode>,
   removals: Set<number>,
+  clusterVersion: number,
 ): MemberCommands {
   const at = (server: number): NodeAddress => nodes[server] as NodeAddress;
   const options = { wait: false, timeoutMs: 3000 };
@@ -35,7 +35,7 @@ export function commandsOf(
       if (by !== server) removals.add(server);
       return client.members.replace(server, at(by), options).then(note);
     },
-    report: () => reportOf(founders, running, accepted),
+    report: () => reportOf(founders, running, accepted, clusterVersion),
     isWaiting: (server) => running.get(server)?.status().isAdmitted === false,
     close: () => client.close(),
   };
@@ -45,6 +45,7 @@ function reportOf(
   founders: readonly NodeAddress[],
   running: ReadonlyMap<number, KvNode>,
   accepted: number,
+  clusterVersion: number,
 ): MembersReport {
   const statuses = new Map([...running].map(([id, node]) => [id, node.status()]));
   const first = {
@@ -57,8 +58,8 @@ function reportOf(
   const problemOf = (id: number): string[] => {
     const status = statuses.get(id);
     if (status?.isAdmitted !== true) return [`node ${id} is not admitted`];
-    // The version rises only while all members answer, and the members change only after that.
-    if (status.clusterVersion !== CLUSTER_VERSION) return [`node ${id} is at cluster version ${status.clusterVersion}`];
+    // The version rises only while all members answer, so it must have risen before a minority fails.
+    if (status.clusterVersion !== clusterVersion) return [`node ${id} is at cluster version ${status.clusterVersion}`];
     if (desired.generation < accepted) return [`no node has generation ${accepted} of the desired members`];
     return Object.entries({ ...status.groups, ...(status.system && { system: status.system }) }).flatMap(
       ([name, group]) => {

@@ -3,7 +3,6 @@
 
 import type { Runtime } from "../../../runtime/index.js";
 import type { KvNode } from "../../../server/internal.js";
-import { supports } from "../../../service/internal.js";
 
 const MIB = 1 << 20;
 const MEMORY_PER_HEAP = 4;
@@ -46,7 +45,7 @@ function limitProblem(node: KvNode, heapsMib: Heaps): string | null {
   const { isLeader, raft, service } = node.groupOf("kv");
   const { heapBytes } = service.limits;
   // A `maxStateBytes` replaces the limit on the heap.
-  if (!isLeader || heapBytes === undefined || !supports(service.versions.cluster, "sharedLimits")) return null;
+  if (!isLeader || heapBytes === undefined) return null;
   const { term, members: voters, followers } = raft.status();
   const isWorking = followers.filter(({ active, isVoter }) => active && isVoter).length + 1 > voters.length / 2;
   if (!isWorking || service.isRestoring || !service.isCaughtUp) return null;

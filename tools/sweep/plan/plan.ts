@@ -27,7 +27,7 @@ import { proxiesPlan } from "./proxy-format.js";
 import { hasFurtherClients, scaleLoads } from "./scale.js";
 import { shardsPlan } from "./shards.js";
 import { watcher, worker } from "./workers.js";
-import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
+import { MOST_SERVERS, ms, range, rate, server, unusedHold, type Of } from "./shape.js";
 import { storageLimits } from "../../../storage/index.js";
 
 /** The consensus engines. */
@@ -126,7 +126,7 @@ const farServer = requiredFields({ server, delayMs: ms }, { bytesPerMs });
 /** The server starts an election at this time, regardless of its randomized timeout; a leader does not. */
 const electionTimeout = requiredFields({ server, atMs: ms });
 
-/** The server is pinned to cluster version 1 until this time. Then it restarts and supports the newest version. */
+/** The server is pinned to this release's cluster version until this time. Then it restarts and supports the next. */
 const upgrade = requiredFields({ server, atMs: ms });
 
 const processor = requiredFields({
@@ -252,12 +252,11 @@ const plan = requiredFields(
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
     /**
-     * If set, the listed servers are upgraded during the run, and the others support the newest cluster version from
-     * the start. Without this field, all servers stay at version 1.
+     * If the list is not empty, the run is a rolling upgrade to a cluster version that only tests have. The servers
+     * that are not listed support that version from the start.
      */
     upgrades: listOf(upgrade, "upgrades"),
-    /** The highest cluster version that a server supports before its upgrade. Default: 1. */
-    upgradeFrom: integer(1),
+    upgradeFrom: unusedHold,
     /** If set, `servers` is a pool of machines, and the members change. `core` then applies to the final members. */
     members: membersPlan,
     /** The heaps of whole nodes. Default: no limit. */
@@ -358,10 +357,7 @@ function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNul
   if (whole.expiryLoad?.downtime !== undefined || whole.expiryLoad?.leaderMs !== undefined) {
     throw new InvalidArgumentError("with shards, expiryLoad can have only bursts; remove its other fields");
   }
-  // Without `upgrades`, all servers would stay at version 1.
-  if (whole.upgrades === undefined || whole.upgrades.length > 0) {
-    throw new InvalidArgumentError("shards need the newest cluster version from the start; set upgrades to []");
-  }
+  if (whole.upgrades?.length) throw new InvalidArgumentError("upgrades cannot be used with shards; remove one of them");
 
   for (const [i, each] of groups.entries()) {
     const field = `shards.groups[${i}]`;

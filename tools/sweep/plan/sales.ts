@@ -44,9 +44,7 @@ export function withSales(root: Random, plan: Plan): Plan {
   return { ...plan, workers: [...plan.workers, ...buyers] };
 }
 
-/**
- * Generates a buyer's last sales. They begin about when a rolling upgrade ends, so some come before it, and some after.
- */
+/** Generates a buyer's last sales: a large one, and one with a range delete. */
 function generateBulkSales(random: Random, paceMs: number): Task[] {
   const withRangeDelete = [...generateSteps(random), ...generateRangeDelete(random), ...generateSteps(random)];
   return [generateLargeSteps(random), withRangeDelete].map((steps) => ({
@@ -84,7 +82,6 @@ function generateLargeSteps(random: Random): SaleStep[] {
     [{ kind: "get", key: PRICE }, spread(FEW_KEYS, 1030), { kind: "increment", key: STOCK, by: -1, atLeast: 0 }],
     [{ kind: "deleteRange", prefix: FEED }, spread(2, 1030), { kind: "get", key: `${FEED}1` }],
     [spread(1030, 1030), trim],
-    // Only their number keeps these writes from an older cluster version.
     [{ kind: "spread", prefix: FEED, keys: 1023, count: 1023, value: 7 }, trim],
     [{ kind: "get", key: PRICE }, { kind: "spread", prefix: FEED, keys: 1100, count: 1100, value: 8 }, trim],
   ]);

@@ -6,7 +6,7 @@
 
 import { requiredFields, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
 import { faultPlan } from "./faults.js";
-import { kinds, ms, type Of } from "./shape.js";
+import { kinds, ms, unusedHold, type Of } from "./shape.js";
 
 /** A group's number: 0 is the plan's own cluster, and the others are `shards.groups` in order. */
 const group = integer();
@@ -59,12 +59,6 @@ const strike = requiredFields({
 });
 export type Strike = Of<typeof strike>;
 
-/**
- * The group is held at cluster version 2, and so moves shards as release 0.2.0 does. The hold does not apply to a
- * server that starts after `untilMs`.
- */
-const hold = requiredFields({ group, untilMs: ms });
-
 /** A bit flips in the `nth` part with a checksum, on its way from the owner or to the target. */
 const damage = requiredFields({ on: oneOf(["export", "install"]), nth: integer(1) });
 export type Damage = Of<typeof damage>;
@@ -76,7 +70,7 @@ export type Damage = Of<typeof damage>;
  */
 const destruction = requiredFields({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
 
-const optional = { holds: listOf(hold, "holds"), damages: listOf(damage, "damages"), destruction };
+const optional = { damages: listOf(damage, "damages"), destruction, holds: unusedHold };
 
 const fields = {
   count: integer(1, 64),

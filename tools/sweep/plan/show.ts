@@ -90,7 +90,7 @@ export function generateShow(options: ShowOptions): Plan {
     core: { servers: Array.from({ length: servers }, (_, i) => i), others: [] },
     limits: { livenessMs: 15_000, eventsPerSecond: 20_000 + 5000 * servers },
     interventions: [],
-    ...(spares !== undefined && { members: { first: options.servers, changes: [] }, upgrades: [] }),
+    ...(spares !== undefined && { members: { first: options.servers, changes: [] } }),
   };
 }
 

@@ -5,7 +5,6 @@
 import { OpKind, TransactionAt, type WriteOp } from "../../../kvraft/internal.js";
 import { MAP_SHARD, PLACEMENTS, RoutedAt, ShardKind } from "../../../shards/internal.js";
 import type { GroupStore, Placement, ShardCommand } from "../../../shards/internal.js";
-import { supports } from "../../../service/internal.js";
 
 type MoveRecord = Pick<Placement, "epoch" | "to" | "phase">;
 
@@ -22,8 +21,8 @@ export class Decisions {
     return this.#records.get(`${shard} ${epoch}`);
   }
 
-  /** Follows a committed command of the map's group, which `store` has just applied under this cluster version. */
-  onCommand(store: GroupStore, command: WriteOp | ShardCommand, clusterVersion: number): void {
+  /** Follows a committed command of the map's group, which `store` has just applied. */
+  onCommand(store: GroupStore, command: WriteOp | ShardCommand): void {
     const isRouted = command[0] === ShardKind.routed && command[RoutedAt.shard] === MAP_SHARD;
     const op = isRouted ? command[RoutedAt.inner] : command;
     if (op[0] !== OpKind.transaction) return;
@@ -31,7 +30,7 @@ export class Decisions {
     for (const [, key] of op[TransactionAt.thenOps]) {
       const [value] = (key.startsWith(PLACEMENTS) && map.query(key)) || [];
       if (value !== undefined) {
-        this.#follow(Number(key.slice(PLACEMENTS.length)), JSON.parse(String(value)) as MoveRecord, clusterVersion);
+        this.#follow(Number(key.slice(PLACEMENTS.length)), JSON.parse(String(value)) as MoveRecord);
       }
     }
   }
@@ -46,16 +45,13 @@ export class Decisions {
     this.#fail(`shard ${shard}: ${group} begins to serve it, although the move from epoch ${epoch} is ${phase}`);
   }
 
-  #follow(shard: number, record: MoveRecord, clusterVersion: number): void {
+  #follow(shard: number, record: MoveRecord): void {
     const { epoch, phase, to } = record;
     if (to === null) return;
     const known = this.recordOf(shard, epoch);
     const move = `shard ${shard}: the move from epoch ${epoch}`;
     if (known !== undefined && known.phase !== "copying" && known.phase !== phase) {
       this.#fail(`${move} is ${phase}, after it was ${known.phase}`);
-    }
-    if (phase !== undefined && !supports(clusterVersion, "liveMoves")) {
-      this.#fail(`${move} is live, although the map has cluster version ${clusterVersion}`);
     }
     this.#records.set(`${shard} ${epoch}`, record);
   }

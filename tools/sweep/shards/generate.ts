@@ -15,7 +15,7 @@ import { withPauses } from "../plan/pauses.js";
 import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
-import { MOST_MS, RangeAt, type Range } from "../plan/shape.js";
+import { RangeAt, type Range } from "../plan/shape.js";
 import { withSales } from "../plan/sales.js";
 import { ACCOUNTS, generateWatchers, generateWorkers, EPHEMERAL_KEYS } from "../plan/workers.js";
 import { groupName, MOVE_STEPS } from "../plan/shards.js";
@@ -132,7 +132,6 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     chaosMs,
     hasRevisions: true,
     interventions: [],
-    upgrades: [],
     limits: { livenessMs: LIVENESS_MS, eventsPerSecond: 100_000 },
     clients: [...clients, generateBursts(forkRandom(root, "bursts"), clients.length, changes, folders)],
     ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), traits, folders)),
@@ -148,7 +147,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
       scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
       // How long a write waits for the reply of a group that has left.
       inDoubtMs: pick(shape, [0, 0, 300, 2000]),
-      ...generateDisasters(forkRandom(root, "disasters"), otherGroupCount, chaosMs),
+      ...generateDisasters(forkRandom(root, "disasters")),
     },
   };
   // Some plans also get transactions that increment counters ("sales"), or servers that pause midway through
@@ -420,21 +419,14 @@ function generateStrikes(random: Random): Strike[] {
 /**
  * Generates the rarer hardships:
  *
- * - `holds` keep a group at cluster version 2, at which a shard is frozen during its whole copy.
  * - `damages` flip bits in parts of a copy.
  * - A `destruction` is the permanent loss of a move's target. With `waits`, the operator removes that group only after
  *   the movers have cancelled its moves.
  */
-function generateDisasters(
-  random: Random,
-  otherGroupCount: number,
-  chaosMs: number,
-): Pick<ShardsPlan<GroupPlan>, "holds" | "damages" | "destruction"> {
-  const generateHold = () => ({ group: random.int(0, otherGroupCount), untilMs: pick(random, [chaosMs / 2, MOST_MS]) });
+function generateDisasters(random: Random): Pick<ShardsPlan<GroupPlan>, "damages" | "destruction"> {
   const generateDamage = () => ({ on: pick(random, ["export", "install"] as const), nth: random.int(1, 20) });
   const at = pick(random, ["recorded", "frozen", "frozen", "part"] as const);
   return {
-    holds: Array.from({ length: pick(random, [0, 0, 0, 0, 1, 2]) }, generateHold),
     damages: Array.from({ length: pick(random, [0, 0, 1, 3]) }, generateDamage),
     ...(chance(random, 0.3) && { destruction: { at, nth: random.int(1, 2), waits: chance(random, 0.5) } }),
   };

@@ -129,8 +129,8 @@ export class ShardOracle {
   }
 
   /** Follows one command of the map's group, when the first replica has executed it. */
-  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { rules: clusterVersion }: ApplyContext): void {
-    this.#decisions.onCommand(store, op, clusterVersion);
+  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand): void {
+    this.#decisions.onCommand(store, op);
   }
 
   /** Follows one command, when the first replica has executed it. */
@@ -314,7 +314,7 @@ export class ShardOracle {
     if (isResumed) {
       this.#onResumed(before as CommittedSlot);
     } else if (epoch > FIRST_EPOCH) {
-      this.#onMoved(group, shard, epoch, before);
+      this.#onMoved(group, shard, epoch);
     }
   }
 
@@ -323,14 +323,12 @@ export class ShardOracle {
     return slot?.epoch === (this.models[shard] as ShardModel).epoch;
   }
 
-  #onMoved(group: number, shard: number, epoch: number, before: CommittedSlot | undefined): void {
+  #onMoved(group: number, shard: number, epoch: number): void {
     const context = this.#context;
     const source = this.#groupWith(shard, epoch - 1, "frozen");
     context.mark("shardMoved");
     context.onProgress();
     this.#furthestOffsets.delete(shard);
-    // At cluster version 2, the source freezes the shard before the copy begins, so the target skips "installed".
-    if (before?.state !== "installed") context.mark("frozenFirst");
     if (this.#formerOwners.has(`${shard} ${group}`)) context.mark("movedBack");
     this.#formerOwners.add(`${shard} ${source}`);
   }

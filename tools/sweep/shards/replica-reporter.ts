@@ -92,7 +92,7 @@ export class ReplicaReporter {
     this.#commands++;
     const isFirst = this.#oracle.claimCommand(this.#group, context.index, this.#commands);
     if (!isFirst) return;
-    if (this.#group === 0) this.#oracle.onMapWrite(store, op, context);
+    if (this.#group === 0) this.#oracle.onMapWrite(store, op);
     if (isShardCall(op)) this.#oracle.onCommand(this.#group, store, op, context, result);
   }
 

@@ -261,16 +261,12 @@ export class ShardedStore {
     const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
     const chaosLimits = planned?.[machine.number] ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = this.#isCalm ? NO_LIMITS : chaosLimits;
-    const nowMs = this.home.clock.now();
-    // A hold keeps the group at cluster version 2, at which a shard is frozen during its whole copy.
-    const isHeld = this.plan.holds?.some((hold) => hold.group === group && nowMs < hold.untilMs) === true;
 
     const reporter = new ReplicaReporter(this.oracle, group, machine);
     // The machine wraps the server's state for its own reports. The reporter's wrapper goes inside that one.
     const watchOnMachine = options.watch as NonNullable<KVServerOptions["watch"]>;
     const server = startShardServer({
       ...options,
-      ...(isHeld && { maxClusterVersion: 2 }),
       // If the plan has no `historyBytes`, the server's default applies. A snapshot then keeps only part of the history
       // of revisions, so the replicas' histories may differ.
       limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },

@@ -17,7 +17,7 @@ export const ROUNDING_MS = 5;
 const POLL_AGE_MS = 1100;
 const POLL_MS = 500;
 
-/** A healed store at cluster version 4. */
+/** A healed store. */
 export interface CheckedStore {
   readonly clock: Clock;
   readonly machines: readonly ClockedMachine[];

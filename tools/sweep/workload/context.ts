@@ -21,8 +21,6 @@ export interface WorkloadContext {
   modelOf(key: string): StoreModel;
   readonly transfers: Transfers;
   readonly sales: Sales;
-  /** Whether a shard may move to a group that is held at cluster version 2. */
-  readonly hasHeldGroups: boolean;
   /** Resolves when clients should stop pausing between operations. */
   readonly hurried: Promise<void>;
   /** Whether the chaos phase is over. */

@@ -52,7 +52,6 @@ export class Coordination implements WorkloadContext {
   readonly model: StoreModel;
   readonly transfers = new Transfers();
   readonly sales = new Sales();
-  readonly hasHeldGroups: boolean;
   /** Resolves when the clients must stop pausing between their tasks. `isCalm` is true from then on. */
   readonly hurried: Promise<void>;
   readonly #sim: SimulatedCluster;
@@ -68,7 +67,6 @@ export class Coordination implements WorkloadContext {
     const { clients, workers = [], watchers = [] } = sim.plan;
     this.#sim = sim;
     this.clock = sim.clock;
-    this.hasHeldGroups = (sim.plan.shards?.holds ?? []).length > 0;
     this.#models = models;
     this.model = models.of("");
     this.hurried = hurried.then(() => void (this.#isCalm = true));

@@ -5,7 +5,7 @@
 // healing, when the time for which each leader serves is known.
 
 import { ExpireAt, OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
-import { EntryKind, PlainEntryAt, supports } from "../../../service/internal.js";
+import { EntryKind, PlainEntryAt } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
@@ -15,7 +15,7 @@ import { EXPIRING, MIN_LEADER_MS, type Burst, type ExpiryPlan } from "../plan/sc
 import { slowLeaderMs } from "../plan/slow.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
-import { ignoreTooNew, TTL_WRITES, type TtlWrite } from "./ttl-calls.js";
+import { TTL_WRITES, type TtlWrite } from "./ttl-calls.js";
 
 const POLL_MS = 20;
 /** The encoded size of a lease id, for all but a few small ones. */
@@ -74,7 +74,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
       const key = `${EXPIRING}${first + i}`;
       this.#all.modelOf(key).onTtlCall?.(key, ttlMs, this.#sim.clock.now());
       const write = writes[i % writes.length] as TtlWrite;
-      return write(clerk, key, ttlMs).catch(ignoreTooNew).catch(failed);
+      return write(clerk, key, ttlMs).catch(failed);
     });
     await Promise.all(puts);
     this.#openBursts--;
@@ -83,7 +83,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   async finish(): Promise<void> {
     await this.#awaitExpiry();
     const { downtime } = this.#plan;
-    if (downtime === undefined || !supports(this.#all.model.store.clusterVersion, "ttlDowntime")) return;
+    if (downtime === undefined) return;
     const failed = (error: unknown): void => this.#all.failBy("a call around an outage", error);
     await checkOutage(this.#all, this.#sim, this.#process.clerk, downtime).catch(failed);
   }
@@ -112,7 +112,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     }
   }
 
-  /** Returns the leader if it serves for all of the next `ms`, at a cluster version that continues TTLs. */
+  /** Returns the leader if it serves for all of the next `ms`. */
   async #servingLeader(ms: number): Promise<KvMachine | null> {
     const { clock, cluster, core } = this.#sim;
     const leader = this.#sim.leader();
@@ -120,7 +120,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     const isHealed = leader !== null && core.servers.some((server) => cluster.machine(server) === leader);
     const isServing = (): boolean => {
       const kv = leader?.kv;
-      if (!isHealed || !kv || kv.isRestoring || !supports(kv.versions.cluster, "leaseClock")) return false;
+      if (!isHealed || !kv || kv.isRestoring) return false;
       const { isLeader, term: now } = kv.raft.getState();
       return isLeader && now === term && kv.raft.status().isSettled;
     };

@@ -1,7 +1,6 @@
 // Adds suspends and wrong wall clocks to a plan for `kvraft sweep --nodes`, and runs the checks of clock-check.ts once
 // all other faults have ended.
 
-import { supports } from "../../../service/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 import { CLOCK_FOLDER, generateClocks, type ClockPlan } from "../plan/clocks.js";
 import { dnsDelayMs } from "../plan/dns.js";
@@ -35,8 +34,6 @@ export function withClocks(plan: Plan): Plan {
 export async function checkNodeClocks(sim: SimulatedCluster, { checks, machine }: ClockPlan): Promise<void> {
   const { clock, cluster, core } = sim;
   const healed = core.servers.map((server) => cluster.machine(server));
-  // A server that stays down can keep the cluster at an earlier version.
-  if (!healed.every(({ kv }) => supports(kv?.versions.cluster ?? 0, "ttlDeadlines"))) return;
   const { clerk } = new ClientProcess(sim, CLIENT, 1);
   const voters = healed[0]?.kv?.raft.members().committed.members.filter(({ isVoter }) => isVoter) ?? [];
   const store: CheckedStore = {

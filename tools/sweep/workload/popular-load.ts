@@ -6,14 +6,7 @@
 // reads that do not ask in a different way.
 
 import { TimeoutError } from "../../../runtime/index.js";
-import {
-  NotIntegerError,
-  OverflowError,
-  VersionError,
-  type Clerk,
-  type KvCallOptions,
-} from "../../../kvraft/internal.js";
-import { supports } from "../../../service/internal.js";
+import { NotIntegerError, OverflowError, type Clerk, type KvCallOptions } from "../../../kvraft/internal.js";
 import type { KeyState } from "../invariants/model-store.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 import { POPULAR_KEY as KEY, type PopularCall, type PopularPlan } from "../plan/scale.js";
@@ -129,8 +122,7 @@ export class PopularLoad implements ScaleLoad {
       await clerk.append(KEY, value, options);
     } else if (kind === "putFor") {
       await clerk.put(KEY, value, { ...options, ttlMs: TTL_MS });
-    } else if (kind === "increment" && supports(store.clusterVersion, "increment")) {
-      // At cluster version 1 an increment becomes a transaction, which has no place in its Clerk's order.
+    } else if (kind === "increment") {
       await clerk.increment(KEY, 1, options);
     } else {
       await clerk.put(KEY, value, options);
@@ -198,11 +190,7 @@ function revisionBefore({ result, revision = NaN }: Answered): number {
   return "isChange" in result && result.isChange ? revision - 1 : revision;
 }
 
-/**
- * Whether the store may rightly refuse this call. A touch may need a newer cluster version, and appends can make the
- * number too long for an increment.
- */
+/** Whether the store may rightly refuse this call. Appends can make the number too long for an increment. */
 function isRefusalOf({ kind }: PopularCall, error: unknown): boolean {
-  if (kind === "touch") return error instanceof VersionError;
   return kind === "increment" && (error instanceof NotIntegerError || error instanceof OverflowError);
 }

@@ -1,15 +1,16 @@
 // One sale of a worker: a transaction that increments keys at its commit, and stores an order.
 // invariants/sales.ts checks its outcome.
 
-import { InvalidArgumentError } from "../../../runtime/index.js";
-import { deleteRangeOnCommit, incrementOnCommit, OutOfBoundsError, VersionError } from "../../../kvraft/internal.js";
+import { deleteRangeOnCommit, incrementOnCommit, OutOfBoundsError } from "../../../kvraft/internal.js";
 import type { Clerk, KvCallOptions, Transaction } from "../../../kvraft/internal.js";
-import { supports } from "../../../service/internal.js";
-import { hasMetTtl, type Sale } from "../invariants/sales.js";
+import type { Sale } from "../invariants/sales.js";
 import { ACCOUNTS, type SaleStep } from "../plan/workers.js";
 import type { WorkloadContext } from "./context.js";
 
-/** Makes a sale, and records its outcome. A refusal because of a bound or of the cluster version is no error. */
+/** A sale with more writes than this counts as large in the coverage. */
+const LARGE_WRITES = 1024;
+
+/** Makes a sale, and records its outcome. A refusal because of a bound is no error. */
 export async function sell(
   all: WorkloadContext,
   clerk: Clerk,
@@ -17,23 +18,18 @@ export async function sell(
   options: KvCallOptions,
 ): Promise<void> {
   const model = all.modelOf(ACCOUNTS);
-  const { revision: began, clusterVersion } = model.store;
+  const began = model.store.revision;
   const sale = all.sales.begin(steps);
   const timed = steps.filter((step) => step.kind === "increment").filter(({ ttlMs }) => ttlMs !== undefined);
   for (const { key, ttlMs = 0 } of timed) model.onTtlCall?.(key, ttlMs, all.clock.now());
   try {
     await clerk.transaction((tx) => runSteps(tx, sale), options);
     sale.outcome = "done";
-    if (sale.isLarge) all.mark("largeCommitted");
+    // The order is a write too.
+    const writes = sale.steps.filter(({ kind }) => kind !== "get").length + 1;
+    if (writes > LARGE_WRITES) all.mark("largeCommitted");
   } catch (error) {
     if ((error as { maybeApplied?: boolean }).maybeApplied === false) sale.outcome = "not done";
-    const mayBeTooLarge = sale.isLarge && (all.hasHeldGroups || !supports(clusterVersion, "largeTransactions"));
-    if (error instanceof InvalidArgumentError && mayBeTooLarge) return all.mark("largeRefused");
-    // A TTL in a transaction needs cluster version 2, and keeping one needs version 3.
-    const mayLackTtls = all.hasHeldGroups || !supports(clusterVersion, "ttlCalls");
-    if (error instanceof VersionError && mayLackTtls) {
-      if (timed.length > 0 || hasMetTtl(sale, model.store, began)) return;
-    }
     if (!(error instanceof OutOfBoundsError)) throw error;
     sale.outcome = "not done";
     sale.refusal = { key: error.key, value: error.value, began, ended: model.store.revision };

@@ -1,7 +1,7 @@
 // The calls with which simulated clients set, keep and read TTLs. The writes' results, and that no key expires early,
 // are checked by the reference model.
 
-import { VersionError, type Clerk, type Entry } from "../../../kvraft/internal.js";
+import type { Clerk, Entry } from "../../../kvraft/internal.js";
 import type { WorkloadContext } from "./context.js";
 
 export type TtlWrite = (clerk: Clerk, key: string, ttlMs: number) => Promise<unknown>;
@@ -13,11 +13,6 @@ export const TTL_WRITES: readonly TtlWrite[] = [
   (clerk, key, ttlMs) => Promise.all([clerk.put(key, "0"), clerk.touch(key, ttlMs)]),
   (clerk, key, ttlMs) => Promise.all([clerk.put(key, "0", { ttlMs }), clerk.put(key, "1", { keepTtl: true })]),
 ];
-
-/** Ignores the refusal of a call that needs a higher cluster version. */
-export function ignoreTooNew(error: unknown): void {
-  if (!(error instanceof VersionError)) throw error;
-}
 
 /** Lists a prefix in reverse and with TTLs, and checks the entries against the model. */
 export async function listWithTtls(all: WorkloadContext, clerk: Clerk, prefix: string): Promise<Entry[]> {

@@ -68,7 +68,7 @@ function endlessPlan({ engine, members, seed, servers }: Endless, chaosMs: numbe
     seed,
     ...(engine !== "raft" && { engine }),
     servers,
-    ...(members !== undefined && { members: { first: members, changes: [] }, upgrades: [] }),
+    ...(members !== undefined && { members: { first: members, changes: [] } }),
     raft: members === undefined ? SETTINGS : { ...SETTINGS, preVote: true },
     kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: NEVER_MS },
     storage: { segmentBytes: 1 << 20, recordBytes: 1 << 20, diskFullRetryMs: 50 },

@@ -4,7 +4,6 @@ import { etcdError, Status } from "../../../../etcd/errors.js";
 import type * as M from "../../../../etcd/messages.js";
 import type { Random } from "../../../../runtime/index.js";
 import { pick } from "../../index.js";
-import { SECRET } from "../../nodes/index.js";
 import type { Fleet } from "../fleet.js";
 import type { Service, Store } from "../inventory.js";
 import { ETCD_METHOD, type EtcdCall, type EtcdMethods, type EtcdReply } from "./etcd-port.js";
@@ -91,16 +90,6 @@ export class EtcdProgram extends Program {
     this.#endpoint = undefined;
     this.#lastProblem = `${method} at ${machine.host.name}: ${reply?.message ?? "no reply"}`;
     if (reply === null || PASSING.includes(reply.status)) return null;
-    // A token from before cluster version 3 begins with "u", and becomes invalid when the nodes' secret is rotated.
-    // etcd's clients then log in again.
-    if (
-      this.fleet.secret !== SECRET &&
-      call.token.startsWith("u") &&
-      reply.message === etcdError("invalidAuthToken").message
-    ) {
-      this.#token = "";
-      return null;
-    }
     if (reply.message === etcdError("noSpace").message && this.mayLackSpace(sinceMs)) return null;
     throw Object.assign(new Error(this.#lastProblem), { code: `status ${reply.status}` });
   }

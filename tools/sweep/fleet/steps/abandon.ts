@@ -66,10 +66,8 @@ export const abandonGroup: Step = {
 /** Begins a move from or to the group, and returns at some moment of it. */
 async function beginMove(fleet: Fleet, site: Site, random: Random): Promise<void> {
   const { store } = site;
-  // Below cluster version 3 (`isHeld`), a shard on its way to a lost group needs a third group, as the manual says.
-  const mayReceive = store.groups.length > 2 || ![store.plan.home, ...store.plan.groups].some(({ isHeld }) => isHeld);
   const others = store.groups.filter((other) => other !== site);
-  const { name } = mayReceive && chance(random, 0.5) ? site : pick(random, others);
+  const { name } = chance(random, 0.5) ? site : pick(random, others);
   const shard = random.int(0, store.plan.shards - 1);
   await fleet.command(store.home, `shards move ${shard} ${name} --no-wait`, ({ shards }) =>
     shards.move(shard, name, { wait: false }),

@@ -16,7 +16,7 @@ import { isHome, wholeFleet, wholeStore, type Step, type StepContext } from "./s
 
 export async function takeBackup({ fleet, involved }: StepContext, store: Store): Promise<Backup> {
   involved.push(...store.sites);
-  const sites = store.sites.map(({ name, clusterId, isGroup }) => ({ name, clusterId, isGroup }));
+  const sites = store.sites.map(({ name, isGroup }) => ({ name, isGroup }));
   return (store.backup = await fleet.command(store.home, "backup", async (client, _, signal) => {
     const beganAtMs = fleet.clock.now();
     const bytes: Uint8Array[] = [];
@@ -34,8 +34,8 @@ async function restoreTo(
 ): Promise<Site[]> {
   const { clock, pool } = fleet;
   const firstId = pick(random, [1, 1, 2]);
-  const sites = backup.sites.map(({ name, clusterId, isGroup }, i) => {
-    const site = new Site(name, store, false, clusterId);
+  const sites = backup.sites.map(({ name, isGroup }, i) => {
+    const site = new Site(name, store);
     site.isGroup = isGroup;
     site.members.push(...(machines[i] ?? []).map((machine, id) => pool.makeService(site, firstId + id, machine)));
     return site;

@@ -2,15 +2,15 @@
 
 import type { Random } from "../../../../runtime/index.js";
 import type { Fleet } from "../fleet.js";
-import { HELD_VERSION, nameOf, Site, Store } from "../inventory.js";
+import { nameOf, Site, Store } from "../inventory.js";
 import type { ClusterPlan, StorePlan } from "../plan.js";
 import { APP_PREFIX, APP_USER } from "../programs/program.js";
 
 /** Starts the nodes of a new cluster, with ids from 1. */
-export function startCluster(fleet: Fleet, store: Store, { size, isHeld }: ClusterPlan, random: Random): Site {
+export function startCluster(fleet: Fleet, store: Store, { size }: ClusterPlan, random: Random): Site {
   const { pool } = fleet;
   // `groupsMade` numbers all clusters of a store, also of one without shards.
-  const site = new Site(`${store.name}${store.shardMap.groupsMade++}`, store, isHeld);
+  const site = new Site(`${store.name}${store.shardMap.groupsMade++}`, store);
   for (let id = 1; id <= size; id++) site.members.push(pool.makeService(site, id, pool.take(random)));
   for (const member of site.members) {
     member.settings = { ...member.settings, nodes: site.nodes };
@@ -20,22 +20,19 @@ export function startCluster(fleet: Fleet, store: Store, { size, isHeld }: Clust
   return site;
 }
 
-/** Waits until a new cluster has the cluster version of its nodes, as an operator would see in `kvraft status`. */
+/** Waits until a new cluster has its identity, as an operator would see in `kvraft status`. */
 export function awaitCluster(fleet: Fleet, site: Site): Promise<void> {
   return fleet.until("convergence", () => {
-    const late = site.members.find((member) => {
-      const status = fleet.pool.machineOf(member).node?.status();
-      return site.isHeld ? status?.clusterVersion !== HELD_VERSION : !status?.clusterIdentity;
-    });
-    return late === undefined ? null : `${nameOf(late)} has not reached its cluster version`;
+    const late = site.members.find((member) => !fleet.pool.machineOf(member).node?.status().clusterIdentity);
+    return late === undefined ? null : `${nameOf(late)} does not know its cluster's identity`;
   });
 }
 
 /** Makes a cluster a shard group of its store, or tells the map its new addresses. */
 export async function joinGroup(fleet: Fleet, site: Site): Promise<void> {
-  const { name, addresses, clusterId, store } = site;
+  const { name, addresses, store } = site;
   await fleet.command(store.home, `shards join ${name} ${addresses.join(",")}`, ({ shards }, report, signal) =>
-    shards.join(name, addresses, { clusterId, signal, onProgress: (progress) => report(JSON.stringify(progress)) }),
+    shards.join(name, addresses, { signal, onProgress: (progress) => report(JSON.stringify(progress)) }),
   );
   site.isGroup = true;
 }

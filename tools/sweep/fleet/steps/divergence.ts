@@ -27,10 +27,7 @@ const ignore = (): void => {};
 
 export const diverge: Step = {
   fits: (site, fleet) =>
-    site.members.length + fleet.pool.free.length >= MIN_VOTERS &&
-    // A held cluster stays at cluster version 2.
-    site.store.sites.every(({ isHeld }) => !isHeld) &&
-    folderIn(fleet, site) !== undefined,
+    site.members.length + fleet.pool.free.length >= MIN_VOTERS && folderIn(fleet, site) !== undefined,
   // The step may need a free machine at any time, so no other step may run meanwhile.
   claims: wholeFleet,
   async run(site, context) {

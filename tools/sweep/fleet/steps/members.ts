@@ -8,7 +8,6 @@ import { codeOf, type Fleet } from "../fleet.js";
 import { directoryOf, nameOf, textOf, type Service, type Site } from "../inventory.js";
 import type { FleetMachine } from "../machine.js";
 import { watchJoiner } from "../verdict.js";
-import { joinGroup } from "./bootstrap.js";
 import { itself, type Step, type StepContext } from "./step.js";
 
 /** Ids are few, so that clusters use each other's ids, and their own former ones. */
@@ -147,20 +146,8 @@ export const replace: Step = {
     await change(context, site, name, ({ members }, options) => members.replace(id, joiner.address, options));
     admit(joiner);
     retire(context, old);
-    if (mapMayHaveMissed(site, fleet)) await joinGroup(fleet, site);
   },
 };
-
-/**
- * Below cluster version 3 no change waits for the shard map. If the map's cluster has no leader, it may miss a group's
- * new address, and the manual says to repeat `shards join`.
- */
-function mapMayHaveMissed(site: Site, { pool }: Fleet): boolean {
-  const { home } = site.store;
-  const statuses = home.members.flatMap((member) => pool.machineOf(member).node?.status() ?? []);
-  const isOld = site.isHeld || home.isHeld || statuses.some(({ clusterIdentity }) => !clusterIdentity);
-  return site.isGroup && site !== home && isOld && !statuses.some(({ groups }) => groups["kv"]?.isSettled);
-}
 
 async function replaceWiped(context: StepContext, old: Service): Promise<void> {
   const { pool } = context.fleet;

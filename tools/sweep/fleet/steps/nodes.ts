@@ -9,33 +9,6 @@ import { readFiles, writeFiles } from "./files.js";
 import { joinGroup } from "./bootstrap.js";
 import { isHome, itself, wholeStore, type Step, type StepContext } from "./step.js";
 
-/** Restarts the nodes of a held cluster one by one without the hold, as the manual's upgrade does. */
-export const upgrade: Step = {
-  fits: ({ isHeld }) => isHeld,
-  claims: itself,
-  async run(site, { fleet }) {
-    site.isHeld = false;
-    for (const member of site.members) {
-      // A cluster of one or two voters cannot spare any, and pauses for the restart.
-      if (site.voters.length > 2) {
-        await fleet.command(site, `status --can-stop ${member.address.id}`, (client) =>
-          fleet.until("commandsFinish", async () => {
-            const { canStop, reasons } = await client.canStop(member.address.id);
-            return canStop ? null : `${nameOf(member)} cannot stop: ${reasons.join("; ")}`;
-          }),
-        );
-      }
-      const { maxClusterVersion: _, ...settings } = member.settings;
-      member.settings = settings;
-      fleet.pool.start(member);
-    }
-    await fleet.until("convergence", () => {
-      const nameless = site.members.find((member) => !fleet.pool.machineOf(member).node?.status().clusterIdentity);
-      return nameless === undefined ? null : `${nameOf(nameless)} has no identity after the upgrade`;
-    });
-  },
-};
-
 function hasLoggedAddresses({ pool }: Fleet, { members }: Site): boolean {
   return members.every((member) => {
     const listed = pool.machineOf(member).node?.status().groups["kv"]?.members?.members;
@@ -75,10 +48,8 @@ export const readdress: Step = {
     // Each node takes the machine at its place in this list, and the last machine returns to the pool.
     const isSwap = own.length > 1 && chance(random, 0.4);
     const machines = isSwap ? [...own.slice(1), ...own.slice(0, 1), spare] : [spare, ...own];
-    // If all nodes move, the simulated applications know no valid address, so they are restarted. The same holds if
-    // only the learners of a held cluster stay: it has no identity by which a client could verify a new learner.
-    const leavesOnlyLearners = site.isHeld && site.voters.every((voter) => moving.includes(voter));
-    const restartsPrograms = (isAll || leavesOnlyLearners) && isHome(site);
+    // If all nodes move, the simulated applications know no valid address, so they are restarted.
+    const restartsPrograms = isAll && isHome(site);
     if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
     if (!isAll && site.former.length > 0) await untilOthersAreKnown(context, moving[0] as Service);
     // The log holds addresses only after the first change of members. Until then, nodes use the addresses in their

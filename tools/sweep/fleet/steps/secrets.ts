@@ -57,7 +57,7 @@ function whyKeepPrevious(fleet: Fleet): string | null {
 }
 
 export const rotateSecret: Step = {
-  fits: (site, fleet) => isHome(site) && fleet.sites.every(({ isHeld }) => !isHeld),
+  fits: isHome,
   claims: (_, fleet) => fleet.stores.flatMap(({ whole }) => whole),
   async run(_, context) {
     const { fleet, involved, random } = context;

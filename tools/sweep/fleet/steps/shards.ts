@@ -25,8 +25,7 @@ export const joinGroup: Step = {
     const { store } = home;
     if (!home.isGroup && chance(random, 0.3)) return join(fleet, home);
     const size = Math.min(pick(random, [1, 1, 2, 3]), fleet.pool.free.length);
-    // A cluster that `isHeld` is pinned to cluster version 2.
-    const site = startCluster(fleet, store, { size, isHeld: home.isHeld && chance(random, 0.5) }, random);
+    const site = startCluster(fleet, store, { size }, random);
     // `involved` lists the clusters that the step's faults may hit.
     involved.push(site);
     await awaitCluster(fleet, site);

@@ -7,7 +7,6 @@
 import { KvraftError, SeededRandom, type Random } from "../../../../runtime/index.js";
 import { EtcdError, Status } from "../../../../etcd/errors.js";
 import type { EtcdOp } from "../../../../kvraft/internal.js";
-import { supports } from "../../../../service/internal.js";
 import type { ClusterEventOf, ClusterObserver } from "../../observer.js";
 import type { SimulatedCluster } from "../../cluster/simulated-cluster.js";
 import { chance, pick } from "../../plan/random.js";
@@ -49,16 +48,8 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
     if (this.#openCalls > 0) return `${this.#openCalls} calls of the etcd load have not finished`;
     const [lease] = this.#all.model.store.leases.keys();
     if (lease !== undefined) return `lease ${lease} has not expired`;
-    for (const { missing } of this.#isUpgraded ? this.#watchers : []) if (missing !== null) return missing;
+    for (const { missing } of this.#watchers) if (missing !== null) return missing;
     return null;
-  }
-
-  /**
-   * Whether the cluster version allows etcd's commands. It stays at 1 if a server has failed for good before its
-   * upgrade.
-   */
-  get #isUpgraded(): boolean {
-    return supports(this.#all.model.store.clusterVersion, "etcdApi");
   }
 
   crashed({ server }: ClusterEventOf<"crashed">): void {
@@ -88,7 +79,7 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
       const random = new SeededRandom(server);
       while (!(await this.#read(this.#frontOf(server), random, true))) await this.#all.clock.sleep(RETRY_MS);
     };
-    if (this.#isUpgraded) await this.#track(Promise.all(this.#sim.core.servers.map(read)));
+    await this.#track(Promise.all(this.#sim.core.servers.map(read)));
   }
 
   stop(): void {
@@ -184,9 +175,7 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
             ["delete", other],
           ],
         ),
-      // Cluster version 2 changes the sort order of keys. A list that overlaps the upgrade would have two correct
-      // results, so lists are made only afterwards.
-      () => this.#isUpgraded && list(),
+      list,
     ];
     return pick<() => unknown>(random, calls)();
   }
