@@ -20,10 +20,14 @@ import {
   type WriteOp,
 } from "../../kvraft/internal.js";
 import { BatchAt, batchesIn, EntryKind, PlainEntryAt, Sessions, SnapshotChunks } from "../../service/internal.js";
+import { TEST_CLUSTER_VERSION } from "../../service/internal.js";
 import { GroupStore, isShardCall, PLACEMENTS, type Placement } from "../../shards/internal.js";
 import type { ShardFigures, StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
+
+/** A recorded run may be an upgrade to the cluster version that only tests have. */
+const SESSION_OPTIONS = { newestClusterVersion: TEST_CLUSTER_VERSION };
 
 function isSameResult(a: ReadResult, b: ReadResult): boolean {
   if (a === null || b === null) return a === b;
@@ -36,7 +40,7 @@ function isSameResult(a: ReadResult, b: ReadResult): boolean {
  */
 export class StoreReplica {
   #store = new GroupStore();
-  #sessions = new Sessions(this.#store);
+  #sessions = new Sessions(this.#store, SESSION_OPTIONS);
   readonly #interner: Interner;
 
   constructor(interner: Interner) {
@@ -46,7 +50,7 @@ export class StoreReplica {
   /** The server starts with nothing in memory. */
   clear(): void {
     this.#store = new GroupStore();
-    this.#sessions = new Sessions(this.#store);
+    this.#sessions = new Sessions(this.#store, SESSION_OPTIONS);
   }
 
   /** Applies a log entry, and returns its changes. It finds them by reading the affected keys before and after. */

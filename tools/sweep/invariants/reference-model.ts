@@ -2,7 +2,14 @@
 // results, and that no lease expires early. Simulated clients compare what they read with the same model.
 
 import { decode } from "../../../runtime/index.js";
-import { EntryKind, PlainEntryAt, Sessions, type Result, type Results } from "../../../service/internal.js";
+import {
+  EntryKind,
+  PlainEntryAt,
+  Sessions,
+  TEST_CLUSTER_VERSION,
+  type Result,
+  type Results,
+} from "../../../service/internal.js";
 import {
   ExpireAt,
   OpKind,
@@ -63,7 +70,8 @@ export class ReferenceModel extends FastClocks implements StoreModel {
 
   constructor({ chaosMs, clocks, expiryLoad, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
     super();
-    this.#sessions = new Sessions(this.store, { idleMs: kv.sessionIdleMs ?? chaosMs / 4 });
+    const idleMs = kv.sessionIdleMs ?? chaosMs / 4;
+    this.#sessions = new Sessions(this.store, { idleMs, newestClusterVersion: TEST_CLUSTER_VERSION });
     this.#fail = fail;
     this.#calls = (expiryLoad?.downtime ?? clocks) && new Map();
   }
