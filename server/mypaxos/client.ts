@@ -45,10 +45,7 @@ export interface PaxosClientOptions extends Partial<ClusterConfig> {
 const OPTIONS = [...Object.keys({ ...clusterSettings, ...sendSettings }), "logger", "runtime", "limits"];
 
 const DEFAULT_CLOSE_MS = 10_000;
-/**
- * The maximum number of items in a batch. Nodes before release 0.11.0 refuse a request that encodes more than 65,536
- * values, and an item is one.
- */
+/** The maximum number of items in a batch. */
 const MAX_BATCH_ITEMS = 65_000;
 /** The size of a request without its items. */
 const REQUEST_OVERHEAD_BYTES = 256;

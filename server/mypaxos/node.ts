@@ -10,7 +10,8 @@ import type { NodeConfig } from "../config/settings.js";
 import type { KvNode } from "../node.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { makeNode } from "../start.js";
-import { CallbackMachine, isCommand, oldFormat, type PaxosCallback, type PaxosStateMachine } from "./callback.js";
+import { CallbackMachine, isCommand, type PaxosCallback, type PaxosStateMachine } from "./callback.js";
+import { oldFormat } from "./old/format-1.js";
 import { paxosSettings, resolvePaxosConfig, type PaxosConfig, type PaxosSettings } from "./config.js";
 import { checkGroupId, groupIdOf, groupName } from "./groups.js";
 

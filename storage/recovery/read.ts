@@ -12,7 +12,7 @@ import { nodeDisk } from "../node-disk.js";
 import { salvage } from "./salvage.js";
 import { survey, type Survey } from "./survey.js";
 import { EMPTY, type PagingOptions, type Row, type StoredState } from "../types.js";
-import { readVersion1 } from "./version-1.js";
+import { readVersion1 } from "../old/format-1.js";
 import { NO_WITNESS, problemOf } from "./witness.js";
 
 /** A stopped server's state, whose large parts are still on disk. */

@@ -168,7 +168,7 @@ class SegmentSorter {
   }
 
   /**
-   * Adds a segment of format 1, which version-1.ts will replay. All earlier segments count as old too, including
+   * Adds a segment of format 1, which ../old/format-1.ts will replay. All earlier segments count as old too, including
    * unreadable ones, whose format is unknown. The replay of the current format begins after them.
    */
   #addOld(segment: Found<ScannedSegment>): void {

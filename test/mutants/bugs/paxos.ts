@@ -59,7 +59,7 @@ const phase1: readonly Mutant[] = [
   {
     name: "paxos-old-ballots-kept",
     bug: "ballots of version 0.1 keep their numbers, which new ones of other proposers may have too",
-    edits: [["paxos/version-1.ts", "old === 0 ? 0 :", "old >= 0 ? old :"]],
+    edits: [["paxos/old/format-1.ts", "old === 0 ? 0 :", "old >= 0 ? old :"]],
     scripts: ["test/server/old-data.test.ts"],
     note: "no test cluster reaches 100,000 ballots",
   },

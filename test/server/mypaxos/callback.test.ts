@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 
 import { PaxosNode } from "../../../server/index.js";
-import { CallbackMachine, oldFormat, type Command } from "../../../server/mypaxos/callback.js";
+import { CallbackMachine, type Command } from "../../../server/mypaxos/callback.js";
+import { oldFormat } from "../../../server/mypaxos/old/format-1.js";
 import { SnapshotBlob, encode } from "../../../runtime/index.js";
 import { NO_LIMITS, SnapshotChunks, Sessions, type Entry } from "../../../service/internal.js";
 import { bytesOf, Journal, textOf } from "./virtual-group.js";

@@ -1,4 +1,4 @@
-// Reads the log and the snapshot of data format 1, which release 0.1.0 wrote. open.ts converts the result to the
+// Reads the log and the snapshot of data format 1, which release 0.1.0 wrote. ../open.ts converts the result to the
 // current format.
 
 import { SnapshotBlob, decode } from "../../runtime/index.js";
@@ -6,7 +6,7 @@ import { CorruptLogError } from "../errors.js";
 import type { Directory } from "../files.js";
 import { checksum, oldSnapshotName, versionOf } from "../format.js";
 import { parseFrame } from "../log/replay.js";
-import type { Survey } from "./survey.js";
+import type { Survey } from "../recovery/survey.js";
 import type { Row, StoredSnapshot, StoredState } from "../types.js";
 
 /**

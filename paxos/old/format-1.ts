@@ -1,7 +1,7 @@
-import { assert } from "../runtime/index.js";
-import { EntryType } from "../consensus/index.js";
-import type { Row, StoredState } from "../storage/index.js";
-import { ballotOf, proposerOf } from "./core/index.js";
+import { assert } from "../../runtime/index.js";
+import { EntryType } from "../../consensus/index.js";
+import type { Row, StoredState } from "../../storage/index.js";
+import { ballotOf, proposerOf } from "../core/index.js";
 
 /**
  * Converts the stored state of a Multi-Paxos server from release 0.1, whose storage was append-only. Its rows are a
