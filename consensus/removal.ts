@@ -52,7 +52,7 @@ export function removalPoll(options: RemovalPollOptions): (now: number) => void 
     try {
       report = parseReport(await ends.get(id)?.call(`${serviceName}.${MEMBERS_METHOD}`, []));
     } catch {
-      // The call fails on a server of an old release, which lacks the method. Ignore that, and a malformed reply too.
+      // Ignore a failed call and a malformed reply, because the next poll asks again.
       return;
     }
     if (report !== null) onReport(report.list, report.commitIndex);

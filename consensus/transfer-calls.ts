@@ -46,7 +46,7 @@ export class TransferCalls extends Pending<void> {
       return this.reject(id, error as Error);
     }
 
-    // Keep the word "superseded" in the message: a client of release 0.6.0 looks for it, and would otherwise retry.
+    // Keep the word "superseded" in the message: a client looks for it, and would otherwise retry.
     if (previousId !== null) this.reject(previousId, new TransferError("the transfer was superseded by a newer one"));
     this.#waitingId = id;
   }

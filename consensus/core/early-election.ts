@@ -19,8 +19,7 @@ import type { ReplicaConfig } from "./config.js";
  */
 const SPEED_UP = 40;
 /**
- * Pre-votes are repeated for this long. A voter that has no hint by then may never get one, for example because it
- * runs an older release.
+ * Pre-votes are repeated for this long. A voter that has no hint by then may never get one.
  */
 const RETRY_WINDOW_MS = 250;
 

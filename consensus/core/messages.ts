@@ -210,8 +210,7 @@ export const members: Field<readonly number[]> = (value) =>
  * (generation 0).
  *
  * Null means undefined too, because `tuple` sends null for an undefined field in the middle of a message. That happens
- * if the snapshot's checksum follows. Older releases refuse this null, so a sender leaves out the checksum until all
- * servers have been upgraded (`CoreOptions.sendsChecksums`).
+ * if the snapshot's checksum follows.
  */
 export const memberList: Field<MemberList | undefined> = (value) =>
   value === undefined || value === null ? undefined : unpackMembers(value);

@@ -113,7 +113,7 @@ export class IncomingSnapshot {
 
   /**
    * Finishes the transfer: returns the whole snapshot, labelled with its checksum and ready to install. Returns null if
-   * the checksum differs from the sender's, `expected`. Older releases send none.
+   * the checksum differs from the sender's, `expected`. A sender without one for its snapshot sends none.
    */
   verified(expected: number | undefined): SnapshotBlob | null {
     if (expected !== undefined && expected !== this.#checksum) return null;

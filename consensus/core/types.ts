@@ -81,8 +81,6 @@ export interface CoreOptions {
    * returns true, the server counts as joining, and does not campaign until a leader has added it.
    */
   readonly isJoining?: boolean | (() => boolean) | undefined;
-  /** Returns whether all servers are new enough to understand a checksum in a snapshot message. Default: no. */
-  readonly sendsChecksums?: (() => boolean) | undefined;
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;

@@ -209,7 +209,8 @@ function chunkFor(
   // `members` has only the voters' ids. The full `memberList` and its instance exist once the membership has changed.
   const membershipFields = memberList && { memberList, membersIndex };
   const snapshot = { index, term, members, ballot, size, offset: start, data, ...membershipFields };
-  return { snapshot, ...state.checksumOf(found), slice };
+  const { checksum } = found.data;
+  return { snapshot, ...(checksum !== undefined && { checksum }), slice };
 }
 
 // ---- handling the source's replies -----------------------------------------------------------------------------------

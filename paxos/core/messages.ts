@@ -244,7 +244,7 @@ const learnReply = message("learnReply", {
   chosen: votes,
   /** A snapshot chunk, sent instead of `chosen` if the requested values have been compacted. */
   snapshot: orNull(chunk),
-  /** The CRC-32 of the whole snapshot, from cluster version 3 on. */
+  /** The CRC-32 of the whole snapshot, if the sender has one. */
   checksum: optionalCount,
 });
 
