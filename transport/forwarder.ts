@@ -52,13 +52,6 @@ interface Upstream extends CountedConnection {
   wasUsed: boolean;
 }
 
-/**
- * Whether a peer is up and takes forwarded requests. A peer without a boot id is of an older release, which does not.
- */
-function acceptsForwarding(peer: NodeEnd): boolean {
-  return peer.isResponsive && peer.bootId !== "";
-}
-
 /** Forwards the requests of one client connection. */
 export class Forwarder {
   /** The requests in flight, charged to the node's memory budget. */
@@ -87,7 +80,7 @@ export class Forwarder {
     const bytes = 2 + methodBytes + args.length;
 
     // If the request cannot be forwarded, fail at once, so that the client can try another node.
-    if (peer === undefined || !acceptsForwarding(peer)) return onReply(null);
+    if (peer === undefined || !peer.isResponsive) return onReply(null);
     const fits = held.bytes + bytes <= limits.maxQueuedBytes && methodBytes <= MAX_METHOD_BYTES;
     if (!fits) return onReply(null);
     if (!this.#client.canVouch()) return onReply(null);

@@ -4,7 +4,7 @@
 // its own nonce. The caller sends a proof of its secret over both messages, and the server's welcome has a proof too.
 // Either side can send a refusal instead.
 //
-// Each message is an array. Newer releases have appended fields, and an optional field at the end is left out if it has
+// Each message is an array. A later release may append fields. An optional field at the end is left out if it has
 // no value. Brackets mark the optional fields:
 //
 //   hello        "kvraft", minVersion, clusterId, role, name, expectNodeId, proving, maxFrameBytes, nonce, engine,
@@ -24,13 +24,13 @@ import { clip, describeValue } from "./text.js";
 
 /**
  * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The
- * proofs cover the exact bytes of both messages, so an attacker cannot force an older version. Version 4 knows no
- * ranges: it reads `minVersion` as the only version, which must be 4, and ignores `maxVersion`.
+ * proofs cover the exact bytes of both messages, so an attacker cannot force an older version.
+ *
+ * Versions 6 and 7 have the same messages. Release 0.13.0 speaks 6, and so do earlier ones that the handshake cannot
+ * tell from it. Version 7 lets a later release refuse them all.
  */
-export const PROTOCOL_VERSION = 6;
-/** From this version on, the challenge has the identity of the cluster. Older callers could not decode it. */
-export const IDENTITY_VERSION = 6;
-export const MIN_PROTOCOL_VERSION = 4;
+export const PROTOCOL_VERSION = 7;
+export const MIN_PROTOCOL_VERSION = 6;
 const MAGIC = "kvraft";
 /** The prefix of the handshake bytes that both sides sign or HMAC. It is the same in every protocol version. */
 const PROOF_LABEL = "kvraft 4";
@@ -40,11 +40,7 @@ const MAX_QUOTED_LENGTH = 60;
 
 /** @inline */
 export type Role = "peer" | "client";
-/**
- * The role in the hello of a node that forwards a client's requests. It is a role of its own so that release 0.1.0
- * refuses the connection. With the role "peer", that release would ignore the fields about the client, and grant the
- * client the permissions of a node.
- */
+/** The role in the hello of a node that forwards a client's requests. The connection gets that client's permissions. */
 const FORWARDER = "forwarder";
 
 /** The client for which a node forwards requests, as that node authenticated it. */
@@ -72,20 +68,18 @@ export interface Hello {
   /** The largest reply that the caller accepts. */
   readonly maxFrameBytes: number;
   readonly nonce: Uint8Array;
-  /**
-   * A peer's consensus algorithm. A hello without this field means Raft, the only engine of the versions that omit it.
-   */
+  /** A peer's consensus algorithm. */
   readonly engine: string;
   /** Set by a peer that opens this connection for a client. */
   readonly onBehalfOf?: ClaimedCaller | undefined;
   /**
    * The public key that all nodes share, as the calling user knows it. The node must sign its proof with the matching
-   * private key (auth/signing-keys.ts). Older callers omit the field, and older nodes ignore it.
+   * private key (auth/signing-keys.ts).
    */
   readonly nodesKey?: Uint8Array | undefined;
   /** A peer's instance id, which tells a restored cluster from the original; see instance.ts. */
   readonly instanceId?: InstanceId | undefined;
-  /** The identity of the cluster that the caller belongs to, or that a client has chosen. Older nodes ignore it. */
+  /** The identity of the cluster that the caller belongs to, or that a client has chosen. */
   readonly clusterIdentity?: string | null | undefined;
   /** The "host:port" of a peer, so that a node that does not know it yet can call back. */
   readonly advertised?: string | undefined;
@@ -95,12 +89,9 @@ export interface Hello {
 
 /**
  * A server at its connection limit keeps a few more connections in reserve for operators. A hello asks for one of them
- * with this frame id, in place of the usual 0. Older nodes ignore the id.
+ * with this frame id, in place of the usual 0.
  */
 export const RESERVE_HELLO_ID = 1;
-
-/** The default consensus algorithm, and the only one of the releases whose hello names none. */
-export const DEFAULT_ENGINE = "raft";
 
 /** The server's response to a hello. */
 export interface Challenge {
@@ -111,7 +102,7 @@ export interface Challenge {
   readonly nonce: Uint8Array;
   readonly instanceId?: InstanceId | undefined;
   readonly clusterIdentity?: string | null | undefined;
-  /** The protocol version of the connection. Without it, `encodeChallenge` assumes the newest. */
+  /** The protocol version of the connection. Set by `decodeChallenge`. */
   readonly protocol?: number;
 }
 
@@ -220,7 +211,7 @@ export function decodeHello(body: Uint8Array): Hello {
     proving: provingAt(fields, HelloAt.proving),
     maxFrameBytes: positiveAt(fields, HelloAt.maxFrameBytes),
     nonce: nonceAt(fields, HelloAt.nonce),
-    engine: fields.length > HelloAt.engine ? stringAt(fields, HelloAt.engine) : DEFAULT_ENGINE,
+    engine: stringAt(fields, HelloAt.engine),
     protocol,
   };
 
@@ -262,7 +253,7 @@ const ChallengeAt = {
 
 export function encodeChallenge(challenge: Challenge): Uint8Array {
   const { clusterId, nodeId, proving, nonce, instanceId = null, clusterIdentity = null } = challenge;
-  const hasIdentity = clusterIdentity !== null && (challenge.protocol ?? PROTOCOL_VERSION) >= IDENTITY_VERSION;
+  const hasIdentity = clusterIdentity !== null;
   const fields: unknown[] = [MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION];
   // A null instance id is left out, unless the identity follows it and must keep its position.
   if (instanceId !== null || hasIdentity) fields.push(instanceId);
@@ -295,7 +286,7 @@ const WelcomeAt = { proof: 0, advertised: 2, maxFrameBytes: 3, idleMs: 4, bootId
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
   const { proof, advertised, maxFrameBytes, idleMs, bootId } = welcome;
-  // The empty list in the welcome message is unused, but callers of version 0.1 expect it.
+  // The empty list in the welcome message is unused. It keeps the later fields where release 0.13.0 expects them.
   const fields: unknown[] = [proof, [], advertised, maxFrameBytes, idleMs];
   if (bootId !== undefined) fields.push(bootId);
   return encode(fields);
@@ -336,7 +327,6 @@ const REASONS: readonly string[] = [
 ] satisfies RefusalReason[];
 const MAX_REFUSAL_LENGTH = 1000;
 
-/** Earlier releases ignore `detail`. */
 export function encodeRefusal({ reason, message, detail }: RefusedError): Uint8Array {
   const fields = [reason, clip(message, MAX_REFUSAL_LENGTH)];
   if (detail !== undefined) fields.push(detail);
@@ -362,8 +352,8 @@ function decodeFields(what: string, body: Uint8Array): readonly unknown[] {
 }
 
 /**
- * Returns the highest version that both sides speak. `min` and `max` are the other side's range, and version 4 sends no
- * `max`. @throws RefusedError if there is no common version.
+ * Returns the highest version that both sides speak. `min` and `max` are the other side's range. A side that sends no
+ * `max` speaks only `min`. @throws RefusedError if there is no common version.
  */
 function negotiate(who: string, min: unknown, max: unknown = min): number {
   const common = isCount(min) && isCount(max) ? Math.min(max, PROTOCOL_VERSION) : 0;
@@ -372,10 +362,11 @@ function negotiate(who: string, min: unknown, max: unknown = min): number {
   const bounds = min === max ? [min] : [min, max];
   const theirs = bounds.map((bound) => describeValue(bound, MAX_QUOTED_LENGTH)).join(" to ");
   const ours = `${MIN_PROTOCOL_VERSION} to ${PROTOCOL_VERSION}`;
-  throw new RefusedError(
-    "version",
-    `${who} speaks protocol version ${theirs}, the other side ${ours}; upgrade the side with the lower version`,
-  );
+  const advice =
+    common < MIN_PROTOCOL_VERSION
+      ? `upgrade ${who}. To upgrade from a release before 0.13.0, go through 0.13.0, or stop all nodes and clients first`
+      : "upgrade the side with the lower version";
+  throw new RefusedError("version", `${who} speaks protocol version ${theirs}, the other side ${ours}; ${advice}`);
 }
 
 // Each of the following functions returns the field at position `at`, and throws a FrameError if it is invalid.

@@ -5,10 +5,7 @@
 
 import { RefusedError } from "./errors.js";
 
-/**
- * The id of a cluster's instance, or null if the cluster was never restored. Release 0.1.0 sends none, which means
- * null.
- */
+/** The id of a cluster's instance, or null if the cluster was never restored. */
 export type InstanceId = string | null;
 
 /** The instance of an empty node. It talks to nodes of any instance, until a cluster admits it. */
@@ -32,26 +29,14 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
   return id?.endsWith(NAMED_RESTORE) === true;
 }
 
-/**
- * Returns the error with which a trial restore (a copy for testing a backup) refuses a client that knows no identities,
- * or null for any other instance. Such a client sends its waiting calls before it looks at the instance, so the trial
- * would answer calls that are meant for the real cluster.
- */
-export function trialRefusal(id: InstanceId): RefusedError | null {
-  // The id of a trial restore begins with a minus sign.
-  if (id?.startsWith("-") !== true) return null;
-  const what = "this node belongs to a trial restore, which this client cannot tell from the real cluster";
-  return new RefusedError("cluster", `${what}; to examine the trial, use a client of release 0.3.0 or later`);
-}
-
 /** Whether this is an `identityRefusal`, of either side. */
 export function isIdentityRefusal(error: unknown): boolean {
   return error instanceof RefusedError && error.detail === "OTHER_IDENTITY";
 }
 
 /**
- * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs
- * an older release or has not learned it yet, and then only the handshake's other checks apply.
+ * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it has
+ * no persistence or has not learned it yet, and then only the handshake's other checks apply.
  */
 export function identityRefusal(called: string | null, caller: string | null, address: string): RefusedError | null {
   if (called === null || caller === null || called === caller) return null;

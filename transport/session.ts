@@ -34,11 +34,10 @@ import {
   makeNonce,
   onlyOneHasSecret,
   transcript,
-  IDENTITY_VERSION,
   RESERVE_HELLO_ID,
 } from "./handshake.js";
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
-import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "./instance.js";
+import { identityRefusal, instanceRefusal, isNamedRestore } from "./instance.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits/limits.js";
 import { namesNode } from "./auth/certificates.js";
 import { holderOf } from "./limits/memory.js";
@@ -298,7 +297,6 @@ export class Session implements ChannelOwner, CountedConnection {
       nonce: makeNonce(endpoint.runtime),
       instanceId: endpoint.instanceId(),
       clusterIdentity: endpoint.clusterIdentity(),
-      protocol: hello.protocol as number,
     });
     this.#transcript = transcript(body, challenge);
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
@@ -317,17 +315,12 @@ export class Session implements ChannelOwner, CountedConnection {
   }
 
   /** Checks that the caller expects this cluster's identity, which tells apart clusters that have the same name. */
-  #identityRefusal({ role, onBehalfOf, protocol = 0, clusterIdentity = null }: Hello): RefusedError | null {
+  #identityRefusal({ role, onBehalfOf, clusterIdentity = null }: Hello): RefusedError | null {
     const { endpoint, advertised } = this.#host;
     const own = endpoint.clusterIdentity();
     if (own === clusterIdentity) return null;
 
-    // An old client knows no identities. It is accepted, unless this cluster is a trial restore: a copy for testing a
-    // backup, which that client would take for the real cluster.
-    const isOldClient = role === "client" && protocol < IDENTITY_VERSION;
-    if (isOldClient) return trialRefusal(endpoint.instanceId());
-
-    // A cluster that was restored from a backup without an identity has a new one, which its old clients cannot know.
+    // A cluster that was restored from a backup without an identity has a new one, which its clients cannot know.
     // So it lets them in, and each client decides whether to use it.
     if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
     return identityRefusal(own, clusterIdentity, addressText(advertised));

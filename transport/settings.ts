@@ -4,7 +4,6 @@
 import { InvalidArgumentError, mustBe, type Runtime, type Sockets } from "../runtime/index.js";
 import { UnsafeBindError } from "./errors.js";
 import { checkSecret, type Secret } from "./auth/credentials.js";
-import { DEFAULT_ENGINE } from "./handshake.js";
 import type { InstanceId } from "./instance.js";
 import { Keyring, type TransportTls } from "./auth/keyring.js";
 import { memoryFor, resolveLimits, type TransportLimits } from "./limits/limits.js";
@@ -68,7 +67,7 @@ export interface Endpoint {
 
 /** Validates the options and applies the defaults. @throws InvalidArgumentError naming the option. */
 export function resolveEndpoint(options: EndpointOptions): Endpoint {
-  const { runtime, clusterId, engine = DEFAULT_ENGINE, tls, secret, instanceId = () => null } = options;
+  const { runtime, clusterId, engine = "raft", tls, secret, instanceId = () => null } = options;
   const { clusterIdentity = () => null, logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
   if (runtime === undefined) throw mustBe("runtime", "a Runtime, such as realRuntime()", runtime);
 

@@ -54,7 +54,7 @@ class Mute extends Duplex {
 
 const nonce = new Uint8Array(32);
 const helloWith = (proving: string): Uint8Array =>
-  encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "peer", "n2", "", proving, 1 << 20, nonce]);
+  encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "peer", "n2", "", proving, 1 << 20, nonce, "raft"]);
 const HELLO = helloWith("none");
 /** The hello of an unauthenticated peer, which gets it a challenge and nothing more. */
 const SECRET_HELLO = helloWith("secret");

@@ -66,7 +66,7 @@ describe("a mismatched caller is refused, and both sides report why:", () => {
 describe("with raw frames", () => {
   const nonce = new Uint8Array(32);
   const hello = (version: unknown, role: string): Uint8Array =>
-    encode(["kvraft", version, "test-cluster", role, "n2", "", "none", 1 << 20, nonce]);
+    encode(["kvraft", version, "test-cluster", role, "n2", "", "none", 1 << 20, nonce, "raft"]);
 
   test("another version and an unknown role are refused by name", async () => {
     await using world = new World();
@@ -74,20 +74,21 @@ describe("with raw frames", () => {
     const { address } = await world.listen({ logger: log });
     const [versioned] = await speak(address.port, [1, hello(99, "peer")]);
     expect(versioned?.kind).toBe(5);
-    expect(versioned?.body.toString()).toContain(`speaks protocol version 99, the other side 4 to ${PROTOCOL_VERSION}`);
+    expect(versioned?.body.toString()).toContain(`speaks protocol version 99, the other side 6 to ${PROTOCOL_VERSION}`);
     const [ruled] = await speak(address.port, [1, hello(PROTOCOL_VERSION, "king")]);
     expect(ruled?.body.toString()).toContain('must be "peer" or "client", not king');
     await until(() => log.lines.length === 2, "both are logged");
   });
 
   test.each([
-    [4, undefined, 4],
-    [4, 5, 5],
-    [1, 4, 4],
+    [4, undefined, null],
+    [4, 5, null],
+    [4, 6, 6],
+    [6, undefined, 6],
     [4, 99, PROTOCOL_VERSION],
     [1, 3, null],
     [98, 99, null],
-    [5, 4, null],
+    [7, 6, null],
   ])("a side that speaks versions %s to %s gets %s", (min, max, common) => {
     const upper = max === undefined ? [] : [max];
     const decoders = [
@@ -96,7 +97,8 @@ describe("with raw frames", () => {
     ];
     for (const decoded of decoders) {
       if (common === null) {
-        expect(decoded).toThrow(`speaks protocol version ${min} to ${max}, the other side 4 to`);
+        expect(decoded).toThrow(`speaks protocol version ${[min, ...upper].join(" to ")}, the other side 6 to 7`);
+        if ((max ?? min) < 6) expect(decoded).toThrow("go through 0.13.0, or stop all nodes and clients first");
       } else {
         expect(decoded().protocol).toBe(common);
       }
@@ -116,7 +118,18 @@ describe("with raw frames", () => {
     const { address } = await world.listen({ secret: SECRET });
     const request = Buffer.from("\0\x0bg/Test.Echo\x01", "latin1");
     expect(await speak(address.port, [6, request])).toEqual([]);
-    const secretly = encode(["kvraft", PROTOCOL_VERSION, "test-cluster", "client", "", "", "secret", 1 << 20, nonce]);
+    const secretly = encode([
+      "kvraft",
+      PROTOCOL_VERSION,
+      "test-cluster",
+      "client",
+      "",
+      "",
+      "secret",
+      1 << 20,
+      nonce,
+      "raft",
+    ]);
     const answers = await speak(address.port, [1, secretly], [6, request]);
     expect(answers.every(({ kind }) => kind === 2)).toBe(true);
     const wrong = await speak(address.port, [1, secretly], [3, new Uint8Array(32)]);

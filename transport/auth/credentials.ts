@@ -136,7 +136,7 @@ export function checkSecret(secret: Secret): void {
  * and with or without a line end. They arise because a secret keeps its line end in an environment variable but not in
  * a file.
  *
- * A caller does not normalize its secret, because older nodes accept only the exact one, and because users' secrets
+ * A caller does not normalize its secret, because users' secrets
  * derive from it.
  */
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {

@@ -78,7 +78,7 @@ export class SigningKeys {
   }
 
   /**
-   * Returns the private key for a user that expects this public key. Users of release 0.1.0 name none, and get the
+   * Returns the private key for a user that expects this public key. A caller that names none gets the
    * current one.
    */
   privateKeyFor(expected: Uint8Array | undefined): KeyObject {

@@ -35,7 +35,7 @@ export interface WatchedName {
   trouble(): string | null;
   /**
    * Returns the time until the pending lookup counts as slow, or 0 if it does already, or if none is pending. The
-   * method is missing if a copy of release 0.12.0 or earlier has made the process's cache.
+   * method is missing if an older copy of this package has made the process's cache.
    */
   msUntilSlow?(): number;
   /**

@@ -29,8 +29,8 @@ const inMicrotask = (fn: () => void): void => void RESOLVED.then(fn);
 const PING = 1;
 /**
  * A client's idle connection asks to become dormant with the ping id `ASK_DORMANT`, and the server agrees with the pong
- * id `GRANT_DORMANT`. Both sides then stop their keep-alive timers until either sends something. An older server echoes
- * the id, so the pings go on.
+ * id `GRANT_DORMANT`. Both sides then stop their keep-alive timers until either sends something. A server that does
+ * not agree echoes the id, so the pings go on.
  */
 const ASK_DORMANT = 2;
 const GRANT_DORMANT = 3;
