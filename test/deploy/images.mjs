@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 
 import { eventually, run } from "./processes.mjs";
 
-const OLD_VERSION = 5;
+const OLD_VERSION = 6;
 /** These variables make a node stand in for a release that supports only an older cluster version. */
 export const OLD_RELEASE = { KVRAFT_MAX_CLUSTER_VERSION: `${OLD_VERSION}` };
 

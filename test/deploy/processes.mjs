@@ -9,6 +9,9 @@ execFileSync(process.execPath, [compiler, "build", "tools/launcher"]);
 const { Child, freePorts, until, within } = await import("../../build/tools/launcher/index.js");
 
 const WAIT_MS = 90_000;
+const NEXT_RELEASE = `--import=${new URL("next-release.mjs", import.meta.url).href}`;
+
+const withNextRelease = (env) => ({ ...env, NODE_OPTIONS: `${env.NODE_OPTIONS ?? ""} ${NEXT_RELEASE}` });
 
 export async function freePort() {
   const [port] = await freePorts(1);
@@ -18,7 +21,7 @@ export async function freePort() {
 export const eventually = (what, check) => until(WAIT_MS, what, check);
 
 export async function run([program, ...args], env = {}) {
-  const options = { env: { ...process.env, ...env }, timeout: WAIT_MS };
+  const options = { env: withNextRelease({ ...process.env, ...env }), timeout: WAIT_MS };
   const { stdout, stderr } = await promisify(execFile)(program, args, options);
   return stdout + stderr;
 }
@@ -47,7 +50,7 @@ export class Machines {
       Object.assign(env, { KVRAFT_ETCD_HOST: "127.0.0.1", KVRAFT_ETCD_PORT: `${await freePort()}` });
     }
     Object.assign(env, loopback, { KVRAFT_HTTP_PORT: http.split(":")[1], PATH: process.env.PATH });
-    const child = new Child(program, args.map(rooted), { name: host, env });
+    const child = new Child(program, args.map(rooted), { name: host, env: withNextRelease(env) });
     const node = {
       env,
       root,
