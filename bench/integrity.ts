@@ -91,7 +91,7 @@ async function measure(): Promise<Finding[]> {
     verifyInterval = intervalMs;
     await nodes.startAll();
     for (const id of nodes.ids) {
-      await nodes.until(client, (each) => each.id === id && storeOf(each).isCaughtUp === true);
+      await nodes.until(client, (each) => each.id === id && storeOf(each).isCaughtUp);
     }
     await sleep(SETTLE_MS);
     return measurePhase(nodes, client);

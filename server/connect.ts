@@ -295,7 +295,7 @@ export class KvClient implements AsyncDisposable {
   /**
    * Has every node of this cluster hash its state and read its files back, and resolves to what they have found. Only
    * operators may. A replica that a majority contradicts rebuilds itself, and a node replaces its damaged files.
-   * @throws VersionError below cluster version 3; RequestRefusedError, UnavailableError, TimeoutError, AbortError
+   * @throws RequestRefusedError, UnavailableError, TimeoutError, AbortError
    * @example
    * const { isIntact, replicas } = await client.verify();
    */

@@ -12,7 +12,6 @@ import {
   KvraftError,
   type CallOptions,
 } from "../runtime/index.js";
-import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { Loading } from "./protocol/loading.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
@@ -32,14 +31,7 @@ import { WRITE_DEADLINE, type MemberReply, type UserRecord } from "./protocol/ad
 import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shard-duties/node-shards.js";
 import type { Admission, AdmitRequest } from "./protocol/shards.js";
-import {
-  LIST_QUERY,
-  rememberedRemoval,
-  TABLE_QUERY,
-  versionOf,
-  type UserTable,
-  type UserCommand,
-} from "./users/users.js";
+import { LIST_QUERY, asLogged, TABLE_QUERY, type UserTable, type UserCommand } from "./users/users.js";
 
 /** The timeout of admin requests that need a leader. */
 const ADMIN_DEADLINE = { timeoutMs: 5000 };
@@ -184,32 +176,13 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal Returns the users, and the names of removed users that the cluster remembers. */
   async userTable(): Promise<UserTable> {
-    const client = this.rsm<UserCommand, boolean, typeof TABLE_QUERY, UserTable | UserRecord[]>(this.#groupOfUsers);
-    const table = await client.query(TABLE_QUERY, ADMIN_DEADLINE);
-    // A node of an older release ignores `TABLE_QUERY`, and replies with only the list of users.
-    return Array.isArray(table) ? { users: table, removed: [] } : table;
+    const client = this.rsm<UserCommand, boolean, typeof TABLE_QUERY, UserTable>(this.#groupOfUsers);
+    return client.query(TABLE_QUERY, ADMIN_DEADLINE);
   }
 
-  /**
-   * @internal Logs a change of the users, and resolves to whether it was made. Each form of a command needs a certain
-   * cluster version, which is the level of features that all nodes support.
-   * @throws VersionError if the cluster version is too low for the command
-   */
-  async changeUsers(requested: UserCommand): Promise<boolean> {
-    const group = this.#groupOfUsers;
-    const { service } = this.#parts.group(group);
-
-    // A removal has a newer form, after which the cluster remembers the user's name. Other commands give null.
-    const newerForm = rememberedRemoval(requested);
-    // If the version seems too low, this replica may only be lagging. So let it catch up before deciding.
-    if (service.versions.cluster < versionOf(newerForm ?? requested)) await this.#parts.access.untilCurrent();
-
-    const { cluster: clusterVersion } = service.versions;
-    const command = newerForm !== null && supports(clusterVersion, "userDetails") ? newerForm : requested;
-    if (versionOf(command) > clusterVersion) {
-      throw new VersionError(versionTooLow(versionOf(command), clusterVersion, /* isCluster */ true));
-    }
-    return this.rsm<UserCommand, boolean>(group).submit(command, WRITE_DEADLINE);
+  /** @internal Logs a change of the users, and resolves to whether it was made. */
+  async changeUsers(command: UserCommand): Promise<boolean> {
+    return this.rsm<UserCommand, boolean>(this.#groupOfUsers).submit(asLogged(command), WRITE_DEADLINE);
   }
 
   get #groupOfUsers(): string {

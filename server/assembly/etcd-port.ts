@@ -5,7 +5,6 @@
 import type { Front, HostMember } from "../../etcd/index.js";
 import type { KVReplica } from "../../kvraft/internal.js";
 import { UnsafeBindError, type Memory } from "../../transport/index.js";
-import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedNode } from "../config/config.js";
 import { ETCD_VERSION, isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
@@ -58,10 +57,6 @@ export async function loadEtcdPort(
 
   return async (parts) => {
     const { runtime, logger, identity } = parts;
-    if (!supports(config.maxClusterVersion ?? Infinity, "etcdApi")) {
-      const what = "etcdPort is set, but maxClusterVersion is 1: etcd's API refuses reads and writes";
-      logger.warn({ node: parts.id }, `${what} until that setting is removed from all nodes`);
-    }
 
     // 1. Describe the members, for etcd's MemberList.
     const group = parts.group(etcd.group);
@@ -119,7 +114,7 @@ export async function loadEtcdPort(
           }),
         isCorrupt: () => {
           const { comparison, isRebuilding } = group.status();
-          return identity.isDamaged || isRebuilding === true || comparison?.verdict === "conflict";
+          return identity.isDamaged || isRebuilding || comparison?.verdict === "conflict";
         },
       },
       storeName: `${config.clusterId} ${group.name}`,
@@ -178,7 +173,7 @@ function distinctionOf({ identity, system }: EtcdParts): string | null {
   // The system group has the identity before node.json does.
   const clusterIdentity = identity.clusterIdentity ?? system.committedIdentity();
   if (clusterIdentity !== null) return isFoundingIdentity(clusterIdentity) ? clusterIdentity : "";
-  return identity.isPersistent && supports(identity.clusterVersion, "clusterIdentity") ? null : "";
+  return identity.isPersistent ? null : "";
 }
 
 /** Names the setting that limits the history, or returns null if the history is kept until a client compacts it. */

@@ -58,9 +58,6 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       if (!(error instanceof KvraftError)) throw error;
       const leader = error instanceof NotLeaderError && group !== null ? node.leaderOf(group) : null;
       const { code, message } = error;
-      // A client of release 0.2.0 repeats a change of members until its timeout if it does not know the code. So the
-      // newer code NODE_TOO_SMALL travels in `exactCode`, and `code` holds one that such a client knows.
-      if (code === "NODE_TOO_SMALL") return { ok: false, code: "NODE_MISMATCH", exactCode: code, message, leader };
       return { ok: false, code, message, leader };
     }
   };

@@ -16,7 +16,7 @@ export interface NodeTransfer {
   readonly group: string;
   readonly target: number | undefined;
   readonly options?: CallOptions;
-  /** The time that the caller has left. A client of release 0.6.0 or older does not say, and gets one short attempt. */
+  /** The time that the caller has left. Without it, the leader makes one short attempt. */
   readonly leftMs: number | undefined;
   /** If this is a client's retry, the time since its first attempt ended. */
   readonly ageMs?: number | undefined;

@@ -52,11 +52,6 @@ const RETRY_MS = 100;
 /** The search for a leader moves on from a silent node after this time. It is longer than a read barrier may take. */
 const ATTEMPT_MS = 3000;
 const CLOSE_MS = 1000;
-/**
- * The download fails after this many rounds in which only nodes of a release without online backup have answered. One
- * round is not enough, because newer nodes may still be connecting.
- */
-const OLD_ROUNDS = 5;
 /** The refusals after which another node, or the same one later, may accept the request. */
 const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
 
@@ -135,9 +130,6 @@ export class Download {
     let isLast = false;
     for (let number = 0; !isLast; number++) {
       const piece = await this.#pull(id, number);
-      // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. Comparing the two copies
-      // detects damage in transit.
-      const expected = piece.crc ?? extendChecksum(crc, (await this.#pull(id, number)).bytes);
       isLast = piece.isLast;
       if (isLast) await this.#releaseCapture();
       this.#options.onPiece?.(group, piece.bytes.length);
@@ -147,7 +139,7 @@ export class Download {
       // bytes. If they are still intact after that, the file's checksum covers the right bytes. A check before the
       // `yield` would miss a bit that flips in memory between the two.
       crc = extendChecksum(crc, piece.bytes);
-      if (crc !== expected) throw damagedInTransit(id, group);
+      if (crc !== piece.crc) throw damagedInTransit(id, group);
     }
   }
 
@@ -194,18 +186,12 @@ export class Download {
         const id = refusals.nextToTry(untried);
         untried.delete(id);
         const reply = await this.#call<T>(id, method, args, ATTEMPT_MS);
-        if (reply === "old") {
-          refusals.addOldNode(id);
-          continue;
-        }
-
         // A node that has not replied may have opened a capture all the same.
         if (method === "Open" && (reply === null || reply.ok)) this.#holders.add(id);
         if (reply === null) continue;
         if (reply.ok) return [id, reply.value];
         refusals.add(id, reply);
       }
-      refusals.finishRound();
 
       // If half of the nodes or more have lost their files, no leader can be elected, so stop waiting for one.
       const withoutFiles = refusals.nodesWithoutFiles().length;
@@ -237,7 +223,7 @@ export class Download {
       this.#holders.add(id);
       const args = [token, group, format, /* from memory */ true];
       const reply = await this.#call<T>(id, "Open", args, this.requestTimeoutMs);
-      if (reply === null || reply === "old" || !reply.ok) continue;
+      if (reply === null || !reply.ok) continue;
 
       const what = `Since group "${group}" has no leader, it is read from the memory of node ${id}`;
       // This reads: "... keep every node running until this backup is complete. Since group ..."
@@ -253,7 +239,6 @@ export class Download {
     const deadline = new Deadline(this.clock, this.requestTimeoutMs);
     while (deadline.leftMs() > 0) {
       const reply = await this.#call<Piece>(id, "Pull", [this.#capture.token, number], deadline.leftMs());
-      if (reply === "old") throw unsupported(id);
       if (reply?.ok) return reply.value;
       if (reply !== null && !TRANSIENT.includes(reply.code)) throw new BackupError(reply.code, reply.message);
       await this.#backOff();
@@ -262,8 +247,8 @@ export class Download {
     throw new BackupError("BACKUP_INTERRUPTED", `${what}; take the backup again`);
   }
 
-  /** Resolves to null if there is no reply in time, and to "old" if the node's release has no online backup. */
-  async #call<T>(id: number, method: string, args: unknown, timeoutMs: number): Promise<BackupReply<T> | "old" | null> {
+  /** Resolves to null if there is no reply in time. */
+  async #call<T>(id: number, method: string, args: unknown, timeoutMs: number): Promise<BackupReply<T> | null> {
     this.throwIfStopped();
     const limits = { timeoutMs, signal: this.#cancelled.signal };
     const reply = this.#route.call<BackupReply<T>>(id, `${BACKUP_SERVICE}.${method}`, args);
@@ -273,11 +258,8 @@ export class Download {
       // A request that was cancelled in flight may still open a capture.
       if (method === "Open") this.#holders.add(id);
       this.throwIfStopped();
-      const { code } = error as KvraftError;
-      if (code === "TIMEOUT") return null;
-      if (code !== "UNKNOWN_SERVICE") throw error;
-      this.#holders.delete(id);
-      return "old";
+      if ((error as KvraftError).code === "TIMEOUT") return null;
+      throw error;
     }
   }
 
@@ -300,8 +282,8 @@ export class Download {
 }
 
 /**
- * Collects what the nodes have said when they refused one request, to choose the next node and the final error. Its
- * methods throw as soon as further attempts are useless.
+ * Collects what the nodes have said when they refused one request, to choose the next node and the final error. `add`
+ * throws if further attempts are useless.
  */
 class Refusals {
   busyError: BackupError | null = null;
@@ -311,10 +293,6 @@ class Refusals {
   #leader: number | null = null;
   /** The nodes whose files are gone, each with the last log index that it has applied in memory. */
   readonly #memoryIndexes = new Map<number, number>();
-  /** In this round: a node whose release has no online backup, and whether a node of a newer release has answered. */
-  #oldNode: number | null = null;
-  #hasNewerNodeAnswered = false;
-  #roundsWithOnlyOld = 0;
 
   nextToTry(untried: ReadonlySet<number>): number {
     if (this.#leader !== null && untried.has(this.#leader)) return this.#leader;
@@ -332,22 +310,7 @@ class Refusals {
     } else {
       this.#memoryIndexes.set(id, memoryIndex);
     }
-    this.#hasNewerNodeAnswered = true;
     this.#leader = leader ?? this.#leader;
-  }
-
-  addOldNode(id: number): void {
-    if (id === this.#leader) throw unsupported(id);
-    this.#oldNode = id;
-  }
-
-  finishRound(): void {
-    if (this.#oldNode !== null && !this.#hasNewerNodeAnswered) {
-      this.#roundsWithOnlyOld++;
-      if (this.#roundsWithOnlyOld === OLD_ROUNDS) throw unsupported(this.#oldNode);
-    }
-    this.#oldNode = null;
-    this.#hasNewerNodeAnswered = false;
   }
 
   /** Returns the nodes whose files are gone, first the one that has applied most. */
@@ -360,9 +323,4 @@ function damagedInTransit(id: number, group: string): BackupError {
   const what = `group "${group}" has arrived from node ${id} with a wrong checksum`;
   const advice = "take the backup again, and if that fails too, check the memory and the network of both machines";
   return new BackupError("BACKUP_INTERRUPTED", `${what}; ${advice}`);
-}
-
-export function unsupported(id: number, feature = "online backup"): BackupError {
-  const advice = "upgrade it, or stop one node and use `kvraft backup FILE --from-dir DIR`";
-  return new BackupError("BACKUP_UNSUPPORTED", `node ${id} runs a release without ${feature}; ${advice}`);
 }

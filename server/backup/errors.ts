@@ -9,7 +9,7 @@ export class BackupFileError extends KvraftError {
 }
 
 /**
- * A backup could not be taken. The code is `BACKUP_UNSUPPORTED` if a node's release has no online backup or the backup
+ * A backup could not be taken. The code is `BACKUP_UNSUPPORTED` if the backup
  * would have only a part of a sharded store, and `BACKUP_INTERRUPTED` if the sending node stopped, the reader stalled
  * or a shard moved. Discard the bytes received so far.
  */

@@ -24,7 +24,7 @@ import type { CallOptions, Clock } from "../../runtime/index.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
-import { Download, unsupported, type ClusterRoute } from "./download.js";
+import { Download, type ClusterRoute } from "./download.js";
 import { BackupError } from "./errors.js";
 import { noSuchStore } from "./etcd-format.js";
 import { writeBackup, type BackupPart } from "./format.js";
@@ -138,8 +138,7 @@ class OnlineBackup {
     }
     this.#totalBytes = group.bytes;
 
-    const [id, { format }] = await this.#download.open(name, "etcd");
-    if (format === undefined) throw unsupported(id, "etcd's format");
+    const [id] = await this.#download.open(name, "etcd");
     // The caller gets copies, because each piece is verified after it has been yielded.
     for await (const bytes of this.#download.pieces(id)) if (bytes.length > 0) yield bytes.slice();
   }

@@ -12,7 +12,7 @@ export const BACKUP_SERVICE = "Backup";
 /**
  * What the pieces of a capture are:
  * - null: the group's snapshot, from which a peer can rebuild its replica.
- * - "present": a snapshot that lacks what a restore drops anyway. A node that does not know this sends the whole one.
+ * - "present": a snapshot that lacks what a restore drops anyway.
  * - "etcd": a file in etcd's format.
  */
 export type CaptureFormat = null | "present" | "etcd";
@@ -48,7 +48,7 @@ export interface Plan {
 export interface Opened {
   readonly index: number;
   readonly term: number;
-  /** Confirms the format that `Open` has asked for. Release 0.2.0 ignores that argument. */
+  /** Confirms the format that `Open` has asked for. A client of release 0.13.0 checks it. */
   readonly format?: "etcd";
   /** The role at the moment of the capture. */
   readonly role?: ShardRole;
@@ -57,10 +57,8 @@ export interface Opened {
 export interface Piece {
   readonly bytes: Uint8Array;
   readonly isLast: boolean;
-  /**
-   * The CRC-32 of the capture up to the end of this piece, computed as the state is encoded. Release 0.2.0 sends none.
-   */
-  readonly crc?: number;
+  /** The CRC-32 of the capture up to the end of this piece, computed as the state is encoded. */
+  readonly crc: number;
 }
 
 /** Errors are sent as data, so that their code reaches the caller. */

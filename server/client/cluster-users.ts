@@ -11,21 +11,13 @@ import {
   poll,
   type Runtime,
 } from "../../runtime/index.js";
-import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
+import { MIN_SERVING_VERSION, VersionError, versionTooLow } from "../../service/internal.js";
 import { DEFAULT_USER, parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { Deadline, DEFAULT_TIMEOUT_MS, givenTimeout } from "./deadline.js";
-import {
-  asChosen,
-  checkBothRights,
-  forgottenRemovalError,
-  hasDefaultRights,
-  isDefaultUndecided,
-  plainRights,
-  undecidedError,
-} from "./default-user.js";
+import { asChosen, checkBothRights, isDefaultUndecided, plainRights, undecidedError } from "./default-user.js";
 import {
   checkOwnsUsers,
   checkSpreadable,
@@ -34,7 +26,7 @@ import {
   type UserChange,
   type UsersClient,
 } from "./store-users.js";
-import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
+import { isUserCommand, removeUser, retireKeys, setUser } from "../users/users.js";
 import type { UserCommand, UserTable } from "../users/users.js";
 
 /** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
@@ -48,7 +40,7 @@ export interface UserSettings {
   /** Generates a new secret for an existing user, which invalidates the old one. */
   readonly newSecret?: boolean;
   /**
-   * With `newSecret`, the old secret stays valid for this many milliseconds, which needs cluster version 3. Default 0.
+   * With `newSecret`, the old secret stays valid for this many milliseconds. Default 0.
    * Without `newSecret`, 0 ends a running overlap.
    */
   readonly overlapMs?: number;
@@ -66,8 +58,6 @@ export interface ListedUser extends Omit<UserRecord, "previous" | "nodesKey"> {
 }
 
 interface UsersReply extends UserTable {
-  /** Whether the cluster version lets the cluster remember removed users. */
-  readonly remembersRemoved: boolean;
   /** What the client needs to issue secrets, such as the nodes' public key (`nodesKey`) and their clock. */
   readonly overview: UsersOverview | undefined;
   /** The status of the node that has listed the users. */
@@ -147,10 +137,7 @@ export class ClusterUsers {
     });
   }
 
-  /**
-   * @internal Returns the prefixes that this client may read. Any user may ask.
-   * @throws RemoteError if the node runs release 0.2.0, which lacks this RPC.
-   */
+  /** @internal Returns the prefixes that this client may read. Any user may ask. */
   async readable(timeoutMs: number): Promise<readonly string[]> {
     return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
   }
@@ -163,7 +150,7 @@ export class ClusterUsers {
   /** @internal Returns the users of this cluster. */
   async read(timeoutMs: number): Promise<UsersReply> {
     const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
-    return { users, removed, remembersRemoved: supportsUserDetails(status), overview, status };
+    return { users, removed, overview, status };
   }
 
   /**
@@ -185,7 +172,6 @@ export class ClusterUsers {
     const { runtime } = this.#cluster;
     const [sender, timeoutMs] = await this.#begin("users.set", options);
     const { users, overview, status } = await sender.read(timeoutMs);
-    if (overlapMs > 0 && !supportsUserDetails(status)) throw versionTooLowError(status);
 
     const ownSecret = this.#cluster.secret;
     const existing = users.find((user) => user.name === name);
@@ -231,11 +217,7 @@ export class ClusterUsers {
     return generated?.secret ?? null;
   }
 
-  /**
-   * Removes a user and closes its connections. Certificates that name it are refused until it is added again.
-   * @throws InvalidArgumentError below cluster version 3, if the user's certificate alone would then have the rights of
-   * the user "default".
-   */
+  /** Removes a user and closes its connections. Certificates that name it are refused until it is added again. */
   async remove(name: string, options: Limit = {}): Promise<void> {
     if (!isUserCommand(removeUser(name))) {
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
@@ -243,12 +225,10 @@ export class ClusterUsers {
 
     const { clientOf } = this.#cluster;
     const [sender, timeoutMs] = await this.#begin("users.remove", options);
-    const { users, remembersRemoved, status } = await sender.read(timeoutMs);
+    const { status } = await sender.read(timeoutMs);
+    checkNotHeld(status);
     const before = await sender.#awaitMaps([status], timeoutMs);
     checkOwnsUsers(before);
-    const isNamedUser = name !== DEFAULT_USER && users.some((user) => user.name === name);
-    const becomesDefault = isNamedUser && !remembersRemoved && hasDefaultRights(users);
-    if (becomesDefault && (await sender.#isCertificateEnough())) throw forgottenRemovalError(name);
 
     const change = { name, record: null, timeoutMs, needsAll: false };
     let changed: readonly NodeStatus[];
@@ -312,23 +292,13 @@ export class ClusterUsers {
     }
   }
 
-  /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
-  async #fitToVersion(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
-    const needsUserDetails = versionOf(command) >= SINCE.userDetails;
-    if (!needsUserDetails) return command;
-    const { status } = await this.#cluster.ask("Status", [], timeoutMs);
-    const fitted = supportsUserDetails(status) ? command : withoutDetails(command);
-    if (fitted === null) throw versionTooLowError(status);
-    return fitted;
-  }
-
   /**
    * @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their
    * statuses.
    */
   async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
     const { ask, statuses, runtime } = this.#cluster;
-    const { status } = await ask("ChangeUsers", await this.#fitToVersion(command, timeoutMs), timeoutMs);
+    const { status } = await ask("ChangeUsers", command, timeoutMs);
 
     let all: readonly NodeStatus[] = [];
     // The highest commit index in the first poll that gets a reply, or 0 until then. It covers the change. It stays
@@ -344,11 +314,14 @@ export class ClusterUsers {
   }
 }
 
-const versionIn = ({ groups }: NodeStatus): number => groups[USERS_GROUP]?.clusterVersion ?? 1;
-/** Whether the cluster version allows overlapping secrets, retired keys, and a memory of removed users. */
-const supportsUserDetails = (status: NodeStatus): boolean => supports(versionIn(status), "userDetails");
-const versionTooLowError = (status: NodeStatus): VersionError =>
-  new VersionError(versionTooLow(SINCE.userDetails, versionIn(status), /* isCluster */ true));
+/**
+ * Release 0.13.0 may serve at a cluster version that forgets a removed user, whose certificate then has the rights of
+ * "default". @throws VersionError if the node holds its cluster below the version that this release needs.
+ */
+function checkNotHeld({ clusterVersion, maxClusterVersion }: NodeStatus): void {
+  if (Math.max(clusterVersion, maxClusterVersion) >= MIN_SERVING_VERSION) return;
+  throw new VersionError(versionTooLow(MIN_SERVING_VERSION, clusterVersion, /* isCluster */ true));
+}
 
 /** Returns the record of a user who gets no new secret. Only an explicit `overlapMs: 0` ends a running overlap. */
 function keptFields(existing: UserRecord | undefined, { overlapMs }: UserSettings): UserRecord | undefined {

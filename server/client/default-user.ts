@@ -1,7 +1,7 @@
 // The checks with which `ClusterUsers` keeps an operator from leaving every key to the user "default" by accident. That
 // user stands for each caller without a user of its own, and begins with the right to read and write all keys.
 
-import { InvalidArgumentError, shell } from "../../runtime/index.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
 import { DEFAULT_USER } from "../../transport/index.js";
 import type { UserRecord } from "../protocol/admin.js";
 
@@ -48,17 +48,5 @@ export function checkBothRights(change: Partial<Rights>, present: Rights | undef
   throw new InvalidArgumentError(
     `user default is not changed, because it could still ${omitted} every key; ` +
       `set ${omitted} too: to no prefix (--${omitted}=), to some, or to all keys (--${omitted}-all)`,
-  );
-}
-
-/** Whether the certificate of a removed user would get rights, if the cluster took it for one of "default". */
-export function hasDefaultRights(users: readonly UserRecord[]): boolean {
-  return users.some(({ name, read, write }) => name === DEFAULT_USER && read.length + write.length > 0);
-}
-
-export function forgottenRemovalError(name: string): InvalidArgumentError {
-  return new InvalidArgumentError(
-    `user ${name} is not removed, because below cluster version 3 its certificate would then have the rights of the user default; ` +
-      `take its rights instead: run "${shell`kvraft user add ${name} --role client --read= --write=`}"`,
   );
 }

@@ -331,14 +331,14 @@ export class Discovery {
   #adopt({ list, isTrusted, objection }: Link): void {
     if (list === null || !isTrusted || objection !== null) return;
     // An empty node lists only its own configuration.
-    if (list.cluster?.instanceId === ANY_INSTANCE && this.home.identity !== null) return;
+    if (list.cluster.instanceId === ANY_INSTANCE && this.home.identity !== null) return;
     const known = this.#listed?.generation ?? 0;
     if (list.generation > known) this.#polls.expectChanges();
     if (list.generation >= known) this.#listed = list;
   }
 
   #ask(link: Link): void {
-    if (!link.isTrusted || !link.end.isResponsive || !link.canForward || this.#asking.has(link)) return;
+    if (!link.isTrusted || !link.end.isResponsive || this.#asking.has(link)) return;
     this.#asking.add(link);
     const onReply = (reply: Membership | null): void => {
       this.#asking.delete(link);
@@ -469,7 +469,7 @@ export class Discovery {
 
   /** Whether a newer list of members could change the client's view of a working link. */
   #needsNewList(link: Link): boolean {
-    if (!link.end.isResponsive || !link.canForward) return false;
+    if (!link.end.isResponsive) return false;
     // The nodes may still have been starting.
     if (!link.isTrusted || this.#listed === null) return true;
     // The client has found a restored cluster, and moves there once a list shows that its home has no leader.

@@ -55,7 +55,9 @@ export interface Survey {
 }
 
 export class Home {
-  /** The identity of the home. It is null until the client has met one, which a cluster below version 3 never has. */
+  /**
+   * The identity of the home. It is null until the client has met one, which a cluster without persistence never has.
+   */
   identity: string | null = null;
   /** Whether the client has accepted any node yet. */
   isKnown = false;
@@ -269,12 +271,12 @@ function mayMisjudgeSplit(first: readonly Link[], onSides: readonly Link[], surv
   const { seeds, isOverdue, isPatient } = survey;
   // Only its list of members says whether a node has a leader. On a slow link, that arrives after the choice is
   // overdue.
-  const lacksList = ({ list, canForward }: Link): boolean => list === null && canForward;
+  const lacksList = ({ list }: Link): boolean => list === null;
   if (isPatient && onSides.some(lacksList)) return true;
 
   // A seed that has not answered may be the other side, unless a node lists it and knows of no split.
   const isVouchedFor = (seed: Link): boolean =>
-    first.some((link) => listsAll(link, [seed]) && link.list?.cluster?.split === undefined);
+    first.some((link) => listsAll(link, [seed]) && link.list?.cluster.split === undefined);
   if (seeds.every((seed) => seed.wasTried || isVouchedFor(seed))) return false;
 
   // If all links are slow, the other seeds answer while the first list is on its way.

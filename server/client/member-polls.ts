@@ -1,7 +1,7 @@
 // Keeps a remote client's list of the cluster's members up to date, for discovery.ts. The client sends a long poll over
 // a link, which holds its connections to one address. The node answers when its list differs from the client's.
 
-import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
+import type { LongPoll } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { digestOf, MEMBERS_POLL, POLL_MS, type Membership } from "../protocol/members.js";
 import type { Link } from "./link.js";
@@ -26,8 +26,6 @@ export class MemberPolls {
   readonly #onReply: (link: Link, reply: Membership | null) => void;
   /** The links with a poll in flight, and those that wait for a timer before the next one. */
   readonly #busy = new Map<Link, TimerHandle | undefined>();
-  /** The boot ids (the random ids of their processes) of the nodes whose release has no long poll for the members. */
-  readonly #withoutPoll = new Set<string>();
   #links: readonly Link[] = [];
   /** The link that was polled last while the members were not changing. */
   #polled: Link | undefined;
@@ -53,9 +51,7 @@ export class MemberPolls {
   update(links: readonly Link[]): void {
     this.#links = links;
     if (this.#isClosed) return;
-    const pollable = links.filter(
-      (link) => link.isUsable && link.canForward && !this.#withoutPoll.has(link.end.bootId),
-    );
+    const pollable = links.filter(({ isUsable }) => isUsable);
     const idle = pollable.filter((link) => !this.#busy.has(link));
     if (this.#clock.now() < this.#changingUntilMs) {
       for (const link of idle) this.#poll(link);
@@ -71,7 +67,7 @@ export class MemberPolls {
    * the poll moves on to another node.
    */
   #choose(links: readonly Link[]): Link {
-    const hasLeader = (link: Link): boolean => link.list?.cluster?.hasLeader === true;
+    const hasLeader = (link: Link): boolean => link.list?.cluster.hasLeader === true;
     const inUse = links.find((link) => link.end.state().inFlight > 0 && hasLeader(link));
     if (inUse !== undefined) return inUse;
 
@@ -87,7 +83,6 @@ export class MemberPolls {
   }
 
   #poll(link: Link): void {
-    const { bootId } = link.end;
     const sentAtMs = this.#clock.now();
     const knownDigest = link.list === null ? undefined : digestOf(link.list);
     const next = (): void => {
@@ -104,10 +99,7 @@ export class MemberPolls {
     };
 
     this.#busy.set(link, undefined);
-    link.end.call<Membership>(MEMBERS_POLL, this.#argsOf(knownDigest), LONG_POLL).then(onReply, (error: unknown) => {
-      if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
-      onReply(null);
-    });
+    link.end.call<Membership>(MEMBERS_POLL, this.#argsOf(knownDigest), LONG_POLL).then(onReply, () => onReply(null));
   }
 
   /** Returns a poll's arguments. `digest` is that of the list which the node sent last, if it has sent one. */

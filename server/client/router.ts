@@ -59,9 +59,9 @@ export class Router {
     return this.#directLink(id) !== undefined;
   }
 
-  /** The usable links whose nodes can forward. A removed node is the last resort. */
+  /** The usable links, whose nodes can forward a call. A removed node is the last resort. */
   get gateways(): Link[] {
-    const usable = this.#discovery.links.filter((link) => link.isUsable && link.canForward);
+    const usable = this.#discovery.links.filter((link) => link.isUsable);
     const members = usable.filter(({ isRemoved }) => !isRemoved);
     return members.length > 0 ? members : usable;
   }

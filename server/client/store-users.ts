@@ -36,8 +36,7 @@ export interface UserChange {
 export function showsAllMaps(statuses: readonly NodeStatus[]): boolean {
   const kvReplicas = replicasIn(statuses).filter(({ replica }) => replica.store);
   // A replica that has not caught up may just not have applied its map yet, so only a map that it shows is conclusive.
-  // Release 0.1.0 does not report `isCaughtUp`.
-  const conclusive = kvReplicas.filter(({ replica }) => replica.isCaughtUp !== false || replica.sharding?.hasMap);
+  const conclusive = kvReplicas.filter(({ replica }) => replica.isCaughtUp || replica.sharding?.hasMap);
   const decidedGroups = new Set(conclusive.map(({ group }) => group));
   return kvReplicas.every(({ group }) => decidedGroups.has(group));
 }

@@ -1,5 +1,5 @@
 // A client's retry of a transfer of leadership that the leader has given up. A leader does that if it loses its quorum,
-// or has yet to reconnect to the target. One of release 0.6.0 or older also gives up on a target that is only stalled.
+// or has yet to reconnect to the target.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
 import { allGroups, type GroupStatus, type NodeStatus, type Sample } from "../protocol/status.js";
@@ -55,7 +55,7 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
     }
     if (hasRetried) return "failed";
     // Another attempt would only stall the writes again until the target has stored the entries that it lacked.
-    const followers = replicas.filter(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false);
+    const followers = replicas.filter(({ leader, isCaughtUp }) => leader !== null && isCaughtUp);
     backlogEnd = Math.min(backlogEnd, ...followers.map(({ lastIndex }) => lastIndex));
     // A target that resumes with an outdated log campaigns and loses, and then any node may be elected.
     const leader = followers.find(({ durableIndex }) => durableIndex >= backlogEnd)?.leader ?? null;
@@ -76,6 +76,6 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
 /** Returns a node's replica of `group`, unless that is a learner, which cannot take over. */
 function voterOf(status: NodeStatus, group: string): GroupStatus | undefined {
   const replica = allGroups(status)[group];
-  const isLearner = replica?.members?.members.some(({ id, isVoter }) => id === status.id && !isVoter);
+  const isLearner = replica?.members.members.some(({ id, isVoter }) => id === status.id && !isVoter);
   return isLearner ? undefined : replica;
 }

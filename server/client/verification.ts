@@ -4,7 +4,6 @@
 
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
-import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { CHECK_CUSTOM, DIFFERS_AGAIN, type Verdict } from "../protocol/comparison.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
@@ -57,8 +56,6 @@ export interface VerifyRoute {
 const POLL_MS = 100;
 /** A replica that shows no progress for this long is given up. */
 const STALL_MS = 15_000;
-/** A cluster that has just started needs a moment to reach its version. */
-const VERSION_WAIT_MS = 3000;
 
 export async function verify(route: VerifyRoute, options: VerifyOptions = {}): Promise<Verification> {
   checkOptions("verify", options, [...CALL_OPTIONS, "onProgress"]);
@@ -81,8 +78,6 @@ async function run(
   signal: AbortSignal,
 ): Promise<Verification> {
   const { clock } = route;
-  await checkVersion(route, signal);
-  signal.throwIfAborted();
   const indexes = Object.entries(await route.begin());
 
   // Each round updates one watch for each replica, by node and group. `poll` repeats a round that returns false, and
@@ -108,22 +103,6 @@ async function run(
     ({ outcome, damagedFiles }) => (outcome === "agrees" || outcome === "incomparable") && damagedFiles === 0,
   );
   return { isIntact, replicas };
-}
-
-/**
- * Waits briefly for a cluster version that can compare replicas. It passes if no node answers, because the next call
- * then says why.
- * @throws VersionError
- */
-async function checkVersion(route: VerifyRoute, signal: AbortSignal): Promise<void> {
-  let versions: number[] = [];
-  const isReached = await poll(route.clock, { intervalMs: POLL_MS, timeoutMs: VERSION_WAIT_MS, signal }, async () => {
-    // Skip the nodes that do not answer. A node that reports no cluster version is at version 1.
-    versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
-    return versions.length === 0 || supports(Math.max(...versions), "replicaComparison");
-  });
-  if (isReached) return;
-  throw new VersionError(versionTooLow(SINCE.replicaComparison, Math.max(...versions), /* isCluster */ true));
 }
 
 /** Follows one replica through the comparison at `index`, or a later one that has superseded it. */

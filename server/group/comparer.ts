@@ -14,7 +14,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { callPeer, makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import { ignoreExpected, Internal, InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { supports, type ReplicatedService } from "../../service/internal.js";
+import type { ReplicatedService } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import { isConclusive, majorityDigest, REPLICA_SERVICE, verdictOn } from "../protocol/comparison.js";
 import type { ComparisonStatus, Sources } from "../protocol/comparison.js";
@@ -40,7 +40,7 @@ interface DigestReply {
   readonly digest: string | null;
   /** Whether the replica has no digest for the entry yet, but will have one. */
   readonly isPending: boolean;
-  /** The nodes from which the hashed state was copied. Release 0.3.0 omits the field. */
+  /** The nodes from which the hashed state was copied. It is present if there is a digest. */
   readonly sources?: Sources;
 }
 
@@ -210,10 +210,10 @@ export class Comparer {
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
   }
 
-  /** Resolves to null if this node does not lead, or if a node of an older release might not know the entry. */
+  /** Resolves to null if this node does not lead, or does not serve yet. */
   async #propose(isUrgent: boolean): Promise<number | null> {
     const { replica } = this.#options;
-    if (!this.#log.getState().isLeader || !supports(replica.versions.cluster, "replicaComparison")) return null;
+    if (!this.#log.getState().isLeader || !replica.isServing) return null;
     return (await replica.compare(isUrgent).catch(ignoreExpected)) ?? null;
   }
 
@@ -300,15 +300,13 @@ export class Comparer {
    * because it may restart and replay the entry.
    */
   async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
-    const { onConfirmed, onDiverged, replica } = this.#options;
+    const { onConfirmed, onDiverged } = this.#options;
     const { index } = comparison;
-    // In a cluster without this feature, a copy has a vote of its own, so a majority need not be conclusive.
-    const trustsAnyMajority = !supports(replica.versions.cluster, "independentWitnesses");
 
     // Records the verdict after a round of polls, and returns whether to stop.
     const onRound = (found: Digests): boolean => {
       const { digests, voters, majority, isPending, isSilent } = found;
-      const trustedDigest = found.isConclusive || trustsAnyMajority ? majorityDigest(digests, voters) : undefined;
+      const trustedDigest = found.isConclusive ? majorityDigest(digests, voters) : undefined;
       const verdict = verdictOn(digest, digests, trustedDigest);
       const isFinal = verdict === "agrees" || verdict === "differs";
       if (!isFinal && isPending) return false;
@@ -321,7 +319,7 @@ export class Comparer {
     const result = await this.collect(index, signal, onRound);
 
     if (comparison.verdict === "differs") onDiverged(index, result.majority);
-    if (comparison.verdict === "agrees" && result.isConclusive) onConfirmed(index);
+    if (comparison.verdict === "agrees") onConfirmed(index);
   }
 
   #logConflict(index: number, majority: readonly number[]): void {

@@ -6,7 +6,6 @@
 import type { KVReplica, Retention } from "../../kvraft/internal.js";
 import { Internal, type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
-import { supports } from "../../service/internal.js";
 import type { ResolvedNode } from "../config/config.js";
 import { historyBudgetOf } from "../config/state-limits.js";
 import type { GroupOptions, GroupSpaceGate } from "./options.js";
@@ -45,10 +44,7 @@ function evictionWarning(group: string, clock: Clock, logger: Logger): Retention
 export function savedHistoryBytes(server: KVReplica, space: GroupSpaceGate): number {
   const { historyBytes, limits } = server.status();
   const isLasting = server.store[Internal.hooks].retention?.lastsUntilCompacted === true;
-  // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory. So a history that lasts
-  // until compaction is saved whole only once the cluster version excludes that release.
-  const maySaveAll = !isLasting || supports(server.versions.cluster, "memoryBudget");
-  if (maySaveAll && space.hasRoomForHistory(historyBytes)) return Infinity;
+  if (space.hasRoomForHistory(historyBytes)) return Infinity;
   const limited = limits.historyBytes ?? 0;
   return isLasting && space.hasRoomForHistory(Math.min(historyBytes, limited)) ? limited : 0;
 }

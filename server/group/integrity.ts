@@ -8,7 +8,7 @@
 import { snapshotSenders } from "../../consensus/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { poll, type Clock } from "../../runtime/index.js";
-import { Method, NEVER_OPENED, supports } from "../../service/internal.js";
+import { Method, NEVER_OPENED } from "../../service/internal.js";
 import type { StoredSnapshot } from "../../storage/index.js";
 import { reportTo } from "../../transport/index.js";
 import { CHECK_CUSTOM, DIFFERS_AGAIN } from "../protocol/comparison.js";
@@ -123,7 +123,7 @@ export class Integrity {
   /** Whether the state is this replica's own, or a copy that independent replicas have confirmed. */
   get isConfirmed(): boolean {
     const { replica } = this.#options;
-    return supports(replica.versions.cluster, "independentWitnesses") && !replica.isRebuilding && !this.#lineage.isCopy;
+    return replica.isServing && !replica.isRebuilding && !this.#lineage.isCopy;
   }
 
   /** Call it for each snapshot, before the storage gets it. */

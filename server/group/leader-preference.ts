@@ -125,7 +125,7 @@ export class LeaderPreference {
     if (notReady({ ...node, groups: { [this.#options.group]: replica } }).length > 0) return false;
 
     if (prefersOthers(status.id, status.preferredLeaders)) return false;
-    if ((status.diskSpace ?? "ok") !== "ok") return false;
+    if (status.diskSpace !== "ok") return false;
     // `slow` lists what the node finds slow: its peers by id, and its own disk as null.
     const hasSlowDisk = status.slow?.some(({ peer }) => peer === null);
     if (hasSlowDisk) return false;

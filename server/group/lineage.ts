@@ -5,7 +5,7 @@
 // the disk. Each source is an empty file, `copy-of-ID`, which needs no disk block and has no content that could be
 // damaged.
 //
-// From cluster version 4 on, replicas with a common source count once in a comparison, and must still be a majority of
+// Replicas with a common source count once in a comparison, and must still be a majority of
 // all voters. A copy does not count at all if its source stopped without naming its own sources. A directory without a
 // record, such as a restored one, is independent.
 //

@@ -72,9 +72,9 @@ export class Scrubber {
     const { storage } = this.#options;
     // `damagedFiles` falls again with each repair, whereas `damagedFilesFound` is a running total. The growth of that
     // total is what this scrub has found.
-    const { damagedFiles: alreadyDamaged = 0, damagedFilesFound: totalBefore = 0 } = storage.stats();
+    const { damagedFiles: alreadyDamaged, damagedFilesFound: totalBefore } = storage.stats();
     await this.#scrub(URGENT_BYTES_PER_MS, onRead);
-    return alreadyDamaged + (storage.stats().damagedFilesFound ?? 0) - totalBefore;
+    return alreadyDamaged + storage.stats().damagedFilesFound - totalBefore;
   }
 
   /**

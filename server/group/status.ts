@@ -8,10 +8,25 @@ import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
 import type { GroupStatus, ShardingStatus, StoreStatus } from "../protocol/status.js";
 
+/** The fields of a group's status that `Group.status` takes from other sources than its replicated log. */
+type OtherField =
+  | "kind"
+  | "failure"
+  | "members"
+  | "membersInEffect"
+  | "snapshotBytes"
+  | "disk"
+  | "store"
+  | "answered"
+  | "comparison"
+  | "isRebuilding"
+  | "rebuilds"
+  | "badSnapshots";
+
 /** Returns the fields of a group's status that come from its replicated log. */
 export function replicaStatus(
   service: Pick<KVReplica, "raft" | "isCaughtUp" | "versions">,
-): Omit<GroupStatus, "kind" | "failure" | "snapshotBytes" | "disk" | "store" | "answered"> {
+): Omit<GroupStatus, OtherField> {
   const raft = service.raft.status();
   return {
     role: raft.role,

@@ -12,12 +12,8 @@
 // names only ids, and always relies on admission. Once the members have changed, the member lists name incarnations
 // too, and so say themselves which directory may vote.
 //
-// An operator brings a wiped node back by starting it with `replaceLostData`. What happens then depends on the cluster
-// version, which says which features all nodes support:
-//
-// - At version 1, the members cannot change. The node waits until nothing depends on what it has lost
-//   (overwrite.ts). Its peers then overwrite the incarnation that they have recorded.
-// - From version 2 on, a change of members replaces the old incarnation with the new one (../membership/joining.ts).
+// An operator brings a wiped node back by starting it with `replaceLostData`. A change of members then replaces the old
+// incarnation with the new one (../membership/joining.ts).
 
 import type { Member } from "../../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";
@@ -142,7 +138,7 @@ const Proof = { listed: 1, joined: 2 } as const;
 
 /**
  * A consensus message with the incarnations of its sender and recipient. `from` is null if the sender has no
- * persistence. A message has a `proof` only once the members have changed, so release 0.1.0 never sees one.
+ * persistence. A message has a `proof` only once the members have changed.
  */
 type Envelope = readonly [from: string | null, to: string | null, args: unknown, proof?: number];
 const EnvelopeAt = { from: 0, to: 1, args: 2, proof: 3 } as const;

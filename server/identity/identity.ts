@@ -13,12 +13,11 @@
 // If a group's log is missing altogether, there are no files to give up, and `replaceLost` does it in one step.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
-import { CLUSTER_VERSION, supports } from "../../service/internal.js";
+import { newestClusterVersion, supports } from "../../service/internal.js";
 import { joinPath, type ClosedEnd, type LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { CredentialKind } from "../config/credential-kinds.js";
-import { ConfigError } from "../config/error.js";
 import type { KnownPeer } from "../protocol/admin.js";
 import { firstState, nextState, takesPart, withState, type MemberEvent, type MemberState } from "./member-state.js";
 import { newClusterIdentity } from "../protocol/instance.js";
@@ -155,13 +154,13 @@ export class Identity {
     // Create a new identity. A single node is admitted at once, because it has no peer to ask. So is a node without
     // persistence, which has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
-    const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
+    const newest = newestClusterVersion(runtime);
+    const clusterVersion = Math.min(config.maxClusterVersion ?? newest, newest);
     // A sole founder draws the cluster's random identity now, and not later through the log (naming.ts), because it
     // serves at once. It may be a wiped node of an older cluster, whose clients still call this address. They compare
     // the identity in the handshake, and so notice that this is another cluster.
-    const drawsClusterIdentity =
-      admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
-    const isNew = isFirstStart && clusterVersion === CLUSTER_VERSION;
+    const drawsClusterIdentity = admitted && isPersistent && !config.replaceLostData;
+    const isNew = isFirstStart && clusterVersion === newest;
     const content: Content = {
       format: 1,
       clusterId: config.clusterId,
@@ -205,7 +204,7 @@ export class Identity {
 
   /** @internal Whether this node has begun its cluster since its start, and expects no older release in it. */
   get hasFoundedCluster(): boolean {
-    return this.#isNew && this.#state.name === "founder" && this.clusterVersion === CLUSTER_VERSION;
+    return this.#isNew && this.#state.name === "founder";
   }
 
   /** The addresses that a restore gave the founders. */
@@ -384,26 +383,14 @@ export class Identity {
    * Handles the setting `replaceLostData` at a start. If the whole log of one of these groups is missing, the node
    * takes a new incarnation and keeps its other data. It must then seek admission again, and the peers forget what it
    * had acknowledged.
-   *
-   * Resolves to an error if the setting should be removed, and otherwise to null. At cluster version 1, the setting is
-   * meant for one start. If it were left on, it could one day replace data that are only temporarily unavailable. So
-   * at that version it is an error if nothing is missing.
    * @throws as `advance`
    */
-  async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
-    if (!this.isPersistent) return null;
+  async replaceLost(groups: readonly string[], runtime: Runtime): Promise<void> {
+    if (!this.isPersistent) return;
     const begun = groups.filter((group) => (this.#content.groups?.[group] ?? 0) > 0);
     const present = await Promise.all(begun.map((group) => holdsLog(joinPath(this.directory, group), this.#disk)));
     const lost = begun.filter((_, i) => !present[i]);
-
-    if (lost.length === 0) {
-      // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
-      if (!takesPart(this.#state)) return null;
-      // Above cluster version 1, the setting may stay on.
-      if (supports(this.clusterVersion, "memberChanges")) return null;
-      const what = `nothing is missing in ${this.directory}; start this node without this setting`;
-      return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
-    }
+    if (lost.length === 0) return;
 
     // With `admitted: false` in node.json, `#firstState` returns a state in which the node does not vote.
     await this.#enqueue(() => {
@@ -412,7 +399,6 @@ export class Identity {
       return this.#update({ ...this.#content, incarnation, admitted: false, groups: Object.fromEntries(kept) });
     });
     this.#state = this.#firstState();
-    return null;
   }
 
   /** Whether this node has started with damaged files, and its cluster has yet to replace it. */
@@ -526,7 +512,7 @@ export class Identity {
    * resulting record.
    * @throws as `advance`
    */
-  meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
+  meet(id: number, incarnation: string, replace = false): Promise<KnownPeer> {
     return this.#enqueue(async () => {
       const { peers } = this.#content;
       const known = peers[id];
@@ -572,7 +558,8 @@ export class Identity {
  *
  * - "must-match": it must name the recorded founders.
  * - "sets-founders": it replaces the recorded founders, because nothing ties the directory to them yet.
- * - "contacts": it only says where to ask for the members, because they can change.
+ * - "contacts": it only says where to ask for the members, because they can change. They could not while the directory
+ *   was at cluster version 1.
  */
 function roleOfNodesSetting(found: StoredContent, config: ResolvedNode): "must-match" | "sets-founders" | "contacts" {
   const wasNeverAdmitted = found.blank === true && found.admitted === false;

@@ -18,8 +18,8 @@ type Phase =
    */
   | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }
   /**
-   * The node has lost its data, like a `rejoining` one, but it may be a founder. So it has a second way back: the other
-   * founders may accept its new incarnation without a change of members.
+   * The node was started to replace its lost data, like a `rejoining` one, but it may be a founder. If no other founder
+   * knows another incarnation of it, it has lost nothing, and they confirm it without a change of members.
    */
   | { readonly name: "replacing" }
   /** The peer `by` has refused this node: it knows another incarnation (`data-lost`), or no such id (`outsider`). */
@@ -44,7 +44,7 @@ export type MemberState = Phase & {
 /**
  * A fact that a node learns about itself:
  *
- * - `confirmed`: its peers know no other incarnation of it, or have accepted this one.
+ * - `confirmed`: its peers know no other incarnation of it.
  * - `contradicted`: the peer `by` knows another incarnation of it.
  * - `listed`: a member list names its incarnation.
  * - `unlisted`: the cluster of the peer `by` has no node with its id.

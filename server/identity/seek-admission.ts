@@ -7,11 +7,9 @@ import { DiskFullError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { MeetReply } from "../protocol/admin.js";
 import { describeFounding, FOUNDING_ADVICE } from "../protocol/founding.js";
-import type { NodeStatus } from "../protocol/status.js";
 import { DataLostError, displace } from "./admission.js";
 import type { Identity } from "./identity.js";
 import { takesPart } from "./member-state.js";
-import { prepareOverwrite, type CatchUpTarget, type OverwriteOptions } from "./overwrite.js";
 
 /**
  * A peer's reply to `Meet`. Its field `known` is the peer's
@@ -23,8 +21,8 @@ export type Meeting = MeetReply & { readonly isJoining?: boolean };
 /** The operations that admission needs on one peer. */
 export interface AdmissionPeer {
   readonly id: number;
-  /** Sends `Meet`. With `replace`, the peer overwrites the incarnation that it has recorded for this node. */
-  readonly meet: (replace: boolean) => Promise<Meeting | null>;
+  /** Sends `Meet`. Resolves to null if the peer does not answer. */
+  readonly meet: () => Promise<Meeting | null>;
 }
 
 /** The peers to meet in one round of admission. */
@@ -34,7 +32,8 @@ export interface Round {
   readonly instanceId: string | null;
 }
 
-export interface AdmissionOptions extends OverwriteOptions {
+export interface AdmissionOptions {
+  readonly myid: number;
   readonly identity: Identity;
   readonly peers: readonly AdmissionPeer[];
   /**
@@ -45,16 +44,11 @@ export interface AdmissionOptions extends OverwriteOptions {
   readonly nextRound?: () => Promise<Round | null>;
   /** Whether one of `peers` is still a member. */
   readonly isMember?: (id: number) => boolean;
-  readonly statusOf: (id: number) => Promise<NodeStatus | null>;
 
   readonly clock: Clock;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
-
-export const LACKS_MAJORITY =
-  "the nodes that still have their data are not a majority, so a copy could be incomplete; restore the directory of " +
-  "another node";
 
 const RETRY_INTERVAL_MS = 100;
 /** How often a node that waits to be added asks its peers. */
@@ -88,7 +82,8 @@ export function diskFullGuard({
 /**
  * Decides whether a node with a new data directory may vote, by asking its peers whether they know it under another
  * incarnation. Each peer persists the incarnation before it replies. If any peer knows another one, the node is
- * refused, also after a restart. Otherwise it is admitted in two cases:
+ * refused, also after a restart, unless it was started to replace its lost data: then it waits for a change of members.
+ * If no peer knows another incarnation, the node is admitted in two cases:
  *
  * - All peers have replied. A majority is not enough to begin a cluster, because two empty nodes cannot tell whether
  *   the silent third has the data of an existing one.
@@ -103,10 +98,9 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
   const { state } = identity;
   if (state.name === "data-lost") throw new DataLostError(identity.directory, state.by);
 
-  // Whether this node was started with `replaceLostData`, and so wants its peers to accept its new incarnation.
+  // Whether this node was started with `replaceLostData`. It may still turn out to have lost nothing.
   const wantsReplacement = state.name === "replacing";
   const tryPersist = diskFullGuard(options);
-  const catchUpTargets = new Map<string, CatchUpTarget>();
   const logged = new Set<string>();
   const defaultRound: Round = { peers: options.peers, instanceId: null };
   while (!signal.aborted) {
@@ -120,14 +114,7 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     const { peers, instanceId } = round;
     const members = new Members([options.myid, ...peers.map(({ id }) => id)], options.myid);
 
-    // Meet the peers. A node that replaces lost data asks them to overwrite its old incarnation, but only once their
-    // statuses show that this is safe.
-    const statuses = await Promise.all(wantsReplacement ? peers.map(({ id }) => options.statusOf(id)) : []);
-    const intact = peers.filter((_, i) => statuses[i]?.isAdmitted);
-    const hasIntactMajority = members.isMajority(intact.length);
-    const asksToOverwrite =
-      wantsReplacement && hasIntactMajority && (await prepareOverwrite(options, statuses, catchUpTargets));
-    const replies = await Promise.all(peers.map(({ meet }) => meet(asksToOverwrite)));
+    const replies = await Promise.all(peers.map(({ meet }) => meet()));
     if (signal.aborted) return;
 
     // Record the peers' incarnations, and count the replies.
@@ -170,27 +157,20 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     const hasBegunWithThisNode = !wantsReplacement && members.isMajority(1 + cofounders);
     const isConfirmed = witness === null && (answered === peers.length || hasBegunWithThisNode);
     if (isConfirmed) {
-      // A new node.json has the newest cluster version that this node supports. But an incarnation is overwritten only
-      // at version 1, so in that case the node corrects its record.
-      const learned = asksToOverwrite ? { instanceId, clusterVersion: 1 } : { instanceId };
-      const isAdmitted = await tryPersist(() => identity.advance({ type: "confirmed" }, learned));
+      const isAdmitted = await tryPersist(() => identity.advance({ type: "confirmed" }, { instanceId }));
       if (isAdmitted) {
         logger.info({ answered }, "this node may vote");
         return;
       }
     }
 
-    // Otherwise log, once, what this node waits for. It is an error if waiting cannot help: every peer has answered,
-    // but too few of them still have their data.
+    // Otherwise log, once, what this node waits for.
     const what = witness === null ? "confirm that this node is new" : "accept that this node replaces its lost data";
-    const lacksMajority =
-      witness !== null && answered === peers.length && !statuses.includes(null) && !hasIntactMajority;
-    const waiting =
+    const text =
       identity.awaitedFounders.length > 0
         ? `${describeFounding(silent)}; ${FOUNDING_ADVICE}`
         : `waiting for other nodes to ${what}`;
-    const text = lacksMajority ? LACKS_MAJORITY : waiting;
-    if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length, silent }, text);
+    if (!logged.has(text)) logger.info({ answered, of: peers.length, silent }, text);
     logged.add(text);
     await clock.sleep(RETRY_INTERVAL_MS);
   }
@@ -198,7 +178,7 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
 
 /** Persists the incarnation in the reply of peer `id`, unless another one is already recorded. */
 async function record(identity: Identity, id: number, { incarnation, isJoining }: Meeting): Promise<void> {
-  if (isJoining !== true) await identity.meet(id, incarnation, /* replace */ false);
+  if (isJoining !== true) await identity.meet(id, incarnation);
 }
 
 /**
@@ -211,7 +191,7 @@ export async function introduce(options: AdmissionOptions): Promise<void> {
   const tryPersist = diskFullGuard(options);
   const untilMet = async ({ id, meet }: AdmissionPeer): Promise<void> => {
     while (!signal.aborted && options.isMember?.(id) !== false) {
-      const reply = await meet(/* replace */ false);
+      const reply = await meet();
       const isRecorded = reply !== null && (await tryPersist(() => record(identity, id, reply)));
       if (isRecorded) {
         if (reply.known.incarnation !== identity.incarnation) throw displace(identity, id);

@@ -25,7 +25,6 @@ import { makeService, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
-import { supports } from "../../service/internal.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { addressText } from "../config/address-text.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -171,10 +170,6 @@ export class Announcements {
     return this.#parts.groups.get(USERS_GROUP);
   }
 
-  get #hasAnnouncements(): boolean {
-    return supports(this.#system?.service.versions.cluster ?? 0, "addressAnnouncements");
-  }
-
   /**
    * Runs one round of an inquiry: asks this node and its connected peers, and notes if their replies allow the step.
    */
@@ -184,9 +179,8 @@ export class Announcements {
     const replies = await Promise.all(
       asked.map((id) => peers.call<UnawareReply>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
     );
-    // A silent node may have unaware clients. But silence means that only if the cluster version guarantees that every
-    // node knows this RPC.
-    const silent: UnawareReply = { map: false, clients: this.#hasAnnouncements };
+    // A silent node may have unaware clients.
+    const silent: UnawareReply = { map: false, clients: true };
     const answers = [
       { id: peers.myid, reply: this.#findUnaware(addresses) },
       ...asked.map((id, i) => ({ id, reply: replies[i] ?? silent })),
@@ -250,7 +244,7 @@ export class Announcements {
     const { clients, groups } = this.#parts;
     const system = this.#system;
     const store = storeIdOf(groups.get(ack.group));
-    if (system === undefined || !this.#hasAnnouncements || store !== ack.store) return false;
+    if (system === undefined || store !== ack.store) return false;
     await clients.clientOf(system).submit(setMapAck(ack), WRITE_DEADLINE);
     return true;
   }

@@ -12,7 +12,7 @@ import {
   type CallOptions,
   type Clock,
 } from "../../runtime/index.js";
-import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
+import { NotPermittedError } from "../../service/internal.js";
 import { deadlineOf, givenTimeout, type Deadline } from "../client/deadline.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
@@ -105,7 +105,7 @@ const POLL_INTERVAL_MS = 100;
  * then takes the steps by itself, also if the caller or the leader goes away. Repeating a change is harmless.
  *
  * Changes throw MemberChangeError with the reason for a refusal, NotPermittedError if a client is not an operator,
- * VersionError below cluster version 2, and UnavailableError if there is no leader.
+ * and UnavailableError if there is no leader.
  */
 export class ClusterMembers {
   readonly #cluster: MemberAccess;
@@ -219,23 +219,19 @@ export class ClusterMembers {
 
   /** Sends a request to the leader of the system group, until one accepts or refuses it. */
   async #submit(request: MemberRequest, call: CallState, deadline: Deadline, giveUpMs: number): Promise<Accepted> {
-    let isTooOld = false;
     const giveUp = (): never => {
-      const error = isTooOld ? new VersionError(TOO_OLD) : new UnavailableError(call.state);
-      throw Object.assign(error, { maybeApplied: call.maybeApplied });
+      throw Object.assign(new UnavailableError(call.state), { maybeApplied: call.maybeApplied });
     };
 
     // `poll` repeats an attempt that returns undefined, and resolves to undefined itself once `giveUpMs` has passed.
     const reply = await poll(deadline.clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpMs }, async () => {
       // Find the leader, and note what the call's error should say if it ends here.
       const samples = await this.#cluster.statuses(STATUS_TIMEOUT_MS);
-      isTooOld = checkVersion(samples) === "too-low";
       const answers = samples.flatMap(({ status }) => status ?? []);
       const leader = newestLeader(answers, USERS_GROUP);
-      call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
+      call.state = `${NO_LEADER}. ${errorsOf(samples)}`;
 
-      const canSend = leader !== undefined && !isTooOld && !call.isOver;
-      if (canSend) {
+      if (leader !== undefined && !call.isOver) {
         const accepted = await this.#ask(leader.id, request, call, deadline);
         if (accepted !== null) return { ...accepted, warnings: loneFounderWarnings(samples, accepted.target.members) };
       }
@@ -361,25 +357,6 @@ function findSuperseded(samples: readonly Sample[], { target, ids }: Goal): numb
 const NO_LEADER =
   'no leader is known; a majority of the voters must run. If it is lost for good, stop a surviving node, run "kvraft backup FILE ' +
   '--from-dir DIR" and restore that file';
-/** The message that a change of members needs cluster version 2, while version 1 is in force. */
-const TOO_OLD = versionTooLow(SINCE.memberChanges, SINCE.memberChanges - 1, /* isCluster */ true);
-
-/**
- * Returns whether the cluster version allows a change of members. A version that is "too-low" can still rise.
- * @throws VersionError if a node keeps it from rising.
- */
-function checkVersion(samples: readonly Sample[]): "sufficient" | "too-low" | "unknown" {
-  const statuses = samples.flatMap(({ status }) => status ?? []);
-  if (statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges"))) return "sufficient";
-  if (statuses.some(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "memberChanges"))) {
-    throw new VersionError(TOO_OLD);
-  }
-
-  // A node that has just started reports version 1 until it has a leader. So believe that version only from a settled
-  // leader, which has committed all that earlier leaders may have committed.
-  const isReliable = statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));
-  return isReliable ? "too-low" : "unknown";
-}
 
 function errorsOf(samples: readonly Sample[]): string {
   return samples.flatMap(({ id, error }) => (error === null ? [] : `node ${id}: ${error}`)).join("; ");

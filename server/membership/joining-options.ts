@@ -23,11 +23,6 @@ export interface JoiningCluster {
   readonly groups: readonly string[];
   /** Returns the lowest cluster version among the groups. */
   version(): number;
-  /**
-   * Returns the highest cluster version of any group. After a restart, a group without a leader has not applied its own
-   * yet.
-   */
-  reachedVersion(): number;
   desired(): MemberList | null;
   /** Passes on the desired members that a peer has applied. */
   hear(desired: MemberList): void;

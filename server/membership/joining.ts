@@ -10,19 +10,19 @@
 //   founding    It has the other founders confirm that it has lost no data (../identity/seek-admission.ts).
 //   waiting     It logs the command that adds it, and waits until a member list names its incarnation.
 //   rejoining   It has lost its data. It asks the cluster to replace it, and then waits for such a list too.
-//   replacing   It is a founder that has lost its data. If the members can change, it acts as `rejoining` does.
-//               Otherwise it has the other founders accept its new incarnation.
+//   replacing   It is a founder with `replaceLostData`. If a peer knows another incarnation of it, it acts as
+//               `rejoining` does, and otherwise as `founding` does.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, shell } from "../../runtime/index.js";
-import { SINCE, supports } from "../../service/internal.js";
+import { SINCE } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import { DataLostError, NotAMemberError } from "../identity/admission.js";
-import { diskFullGuard, introduce, LACKS_MAJORITY, seekAdmission } from "../identity/seek-admission.js";
+import { diskFullGuard, introduce, seekAdmission } from "../identity/seek-admission.js";
 import type { AdmissionOptions, AdmissionPeer, Meeting, Round } from "../identity/seek-admission.js";
-import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
+import { PEER_SERVICE } from "../protocol/admin.js";
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
@@ -35,6 +35,9 @@ import { Succession } from "./succession.js";
 const REPLACE_INTERVAL_MS = 1000;
 const REPLACING =
   "asking the cluster to replace this node's lost data; if no disk was changed, check the node's volume";
+const LACKS_MAJORITY =
+  "the nodes that still have their data are not a majority, so a copy could be incomplete; restore the directory of " +
+  "another node";
 
 /** The replies of the intended cluster's admitted nodes in one polling round. */
 interface View {
@@ -101,8 +104,6 @@ export class Joining {
       nextRound: () => this.#takeNextStep(otherFounders, tryPersist),
       // Until the members first change, every founder is a member, even if this node has no address for it.
       isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
-      statusOf: (id) => peers.statusOf(id),
-      transfer: (id, group, target) => peers.call(id, `${NODE_SERVICE}.Transfer`, [group, target]),
       clock,
       logger,
       signal,
@@ -143,7 +144,7 @@ export class Joining {
     const { identity, config, peers } = this.#options;
     return {
       id: member.id,
-      meet: async (isReplacing) => {
+      meet: async () => {
         const node = peers.addressOf(member);
         if (node === undefined) return null;
 
@@ -152,7 +153,7 @@ export class Joining {
         // admitted sends none, because it also needs the replies of peers that have lost their data.
         const sendsExpected = identity.clusterIdentity !== null && takesPart(identity.state);
         const expected = sendsExpected ? identity.incarnationOf(member.id) : null;
-        const args = [config.myid, identity.incarnation, isReplacing, ...(expected === null ? [] : [expected])];
+        const args = [config.myid, identity.incarnation, /* replace */ false, ...(expected === null ? [] : [expected])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
 
         const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
@@ -177,19 +178,13 @@ export class Joining {
   async #mayMeanAnotherNode(peer: NodeAddress): Promise<boolean> {
     const { config, identity, peers } = this.#options;
     const standing = await peers.standingOf(peer);
-    if (typeof standing === "string") {
-      // The peer gave no standing, and the string says why. The doubt remains, and the next round asks again.
-      const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
-      // The exception is a peer of release 0.1.0, which lacks that RPC. Its members never change, so it means this
-      // node.
-      const hasFixedMembers = reply?.ok === true && !supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
-      return !hasFixedMembers;
-    }
+    // If the peer gives no standing, the doubt remains, and the next round asks again.
+    if (typeof standing === "string") return true;
 
     // The address leads to a data directory that this node does not know, in another cluster.
     const recorded = identity.incarnationOf(peer.id);
     const isOtherDisk = recorded !== null && recorded !== standing.incarnation;
-    if (isOtherDisk && (standing.clusterIdentity ?? null) !== identity.clusterIdentity) return true;
+    if (isOtherDisk && standing.clusterIdentity !== identity.clusterIdentity) return true;
 
     // The peer was added recently, and has no member list yet by which to tell.
     if (standing.isAdmitted && standing.lists.length === 0) return true;
@@ -242,38 +237,19 @@ export class Joining {
       this.#hasFoundCluster = true;
     }
 
-    const membersCanChange =
-      membersHaveChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
     // `known` is the incarnation that a peer has recorded for this node's id.
     const hasLostData = reports.some(({ known }) => known !== null && known !== self.incarnation);
 
-    // A `replacing` founder goes to the other founders if a change of members is impossible, needless or too late.
-    const staysFounder = !membersCanChange || !hasLostData || this.#isPartlyAccepted(view);
-    if (state.name === "replacing" && mayBeListed && staysFounder) {
-      if (hasLostData) this.#logOnce("warn", REPLACING);
-      return this.#roundOf(view, founders);
-    }
+    // A `replacing` founder that has lost nothing needs no change of members.
+    if (state.name === "replacing" && mayBeListed && !hasLostData) return this.#roundOf(view, founders);
 
     // Only a change of members is left. A member that replaces its data requests it. Otherwise the operator must.
-    if (state.name !== "waiting" && listed !== undefined && membersCanChange) {
+    if (state.name !== "waiting" && listed !== undefined) {
       await this.#requestReplacement(view);
     } else {
       this.#logCommand(view);
     }
     return null;
-  }
-
-  /**
-   * Whether the other founders have begun to accept this node's new incarnation, and so must finish.
-   *
-   * For example, node 3 returns empty at cluster version 1, and the leader records its new incarnation. Before node 2
-   * does so too, the cluster is upgraded. A request to replace node 3 would now change nothing, because the leader
-   * already takes the new incarnation for the member. So node 2 has to accept it in the way of version 1.
-   */
-  #isPartlyAccepted({ newest, reports, silent }: View): boolean {
-    const isUnchanged = newest.generation === 0 && reports.every(({ desired }) => (desired?.generation ?? 0) === 0);
-    const isKnown = reports.some(({ isLeading, known }) => isLeading === true && known === this.#self.incarnation);
-    return isUnchanged && isKnown && silent === 0;
   }
 
   /**
@@ -314,7 +290,7 @@ export class Joining {
     for (const { node, hasJoined: wasAdded, incarnation } of reports) {
       const isListedOnlyById = newest.members.some((each) => each.id === node.id && each.incarnation === "");
       if (!wasAdded && isListedOnlyById && incarnation !== "") {
-        await tryPersist(() => identity.meet(node.id, incarnation, /* replace */ false));
+        await tryPersist(() => identity.meet(node.id, incarnation));
       }
     }
 

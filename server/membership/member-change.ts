@@ -151,7 +151,7 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
   const rest = node.id === old.id ? await withAddressFreed(node, others, survey) : others;
   checkIsFree(node, rest);
   const next = await admit(node, old.isVoter, survey);
-  const isSame = next.id === old.id && next.address === old.address && next.incarnation === old.incarnation;
+  const isSame = (["id", "address", "incarnation", "hasJoined"] as const).every((field) => next[field] === old[field]);
   return isSame ? members : [...rest, next];
 }
 
@@ -249,7 +249,11 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
     (each) => each.id === id && holdsDataOf(each, probe),
   );
   const { incarnation } = probe;
-  if (known !== undefined) return { ...known, incarnation, address, isVoter };
+  // Before the first change, a founder's incarnation is only the leader's record of it. A leader that has first met the
+  // founder after its disk was wiped has recorded the new one. So a node that waits to be added is no known member
+  // then.
+  const isWipedFounder = probe.isWaiting && survey.target.generation === 0;
+  if (known !== undefined && !isWipedFounder) return { ...known, incarnation, address, isVoter };
   if (!probe.isWaiting) {
     const what = `node ${id} at ${address} has data, or was started without --join`;
     throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${howToStartOver}`);
@@ -265,8 +269,8 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
 /** Returns how a node differs from the cluster, and what to do, or null if it fits. */
 function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
   if (theirs.engine !== ours.engine) return `runs ${theirs.engine}; start it with --engine ${ours.engine}`;
-  const { maxClusterVersion = 1 } = theirs;
-  if (maxClusterVersion < (ours.clusterVersion ?? 1)) {
+  const { maxClusterVersion } = theirs;
+  if (maxClusterVersion < ours.clusterVersion) {
     const what = `supports cluster version ${maxClusterVersion}, but the cluster has ${ours.clusterVersion}`;
     return `${what}; upgrade it, and remove maxClusterVersion if it is set`;
   }
@@ -297,7 +301,7 @@ function describeGroups({ groups }: NodeStatus): string {
  */
 function checkFirstGrowth(members: readonly DesiredMember[], { target, own }: Survey): void {
   const isGrowing = target.members.length === 1 && members.length > 1;
-  if (!isGrowing || own.foundsAlone !== true || !own.persistent) return;
+  if (!isGrowing || !own.foundsAlone || !own.persistent) return;
   const advice = `keep its data directory, ${loneFounderCure(members)}, and repeat this change`;
   throw new MemberChangeError("NODE_MISMATCH", `${loneFounderRisk(own.id)}; ${advice}`);
 }

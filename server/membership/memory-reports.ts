@@ -3,7 +3,7 @@
 // replies. On a node without a disk, the same periodic poll also warns if a store is about to outgrow the memory.
 
 import { Internal } from "../../runtime/index.js";
-import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
+import { HANDLERS, type MemoryReport, type StateLimits } from "../../service/internal.js";
 import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
@@ -68,9 +68,7 @@ export class MemoryReports {
   }
 
   #update(server: NodeShardServer): void {
-    if (supports(server.versions.cluster, "sharedLimits")) {
-      this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
-    }
+    if (server.isServing) this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
   }
 
   #onStateChange(server: NodeShardServer): void {
@@ -93,7 +91,6 @@ export class MemoryReports {
 
   #limitsOf(server: NodeShardServer): StateLimits {
     const { id, config, identity, runtime } = this.#parts;
-    if (!supports(server.versions.cluster, "sharedLimits")) return stateLimitsOf(config, runtime);
     const { committed, latest } = server.raft.members();
     const store = server.status();
     const limits = sharedLimits({

@@ -69,7 +69,7 @@ export class Rivals {
       const callsThisNode = report.callsAt === addressText(config.address);
       if (!callsThisNode) return false;
       // A single node believes the claim only from a leader, and any other node only from a fellow founder.
-      return identity.founders.length === 1 ? report.isLeading === true : this.#isFellowFounder(report);
+      return identity.founders.length === 1 ? report.isLeading : this.#isFellowFounder(report);
     }
 
     // The clusters' identities do not tell them apart. Then the reporter must be unknown to this node, and its lists
@@ -119,7 +119,7 @@ export class Rivals {
   #leadsNewCluster(standing: Standing | null): boolean {
     const { identity, config } = this.#options;
     if (standing?.isLeading !== true || standing.callsAt !== addressText(config.address)) return false;
-    const { clusterIdentity = null, instanceId, known, lists } = standing;
+    const { clusterIdentity, instanceId, known, lists } = standing;
     if (clusterIdentity === null || clusterIdentity === identity.clusterIdentity) return false;
     return instanceId === null && known === null && lists.every(({ generation }) => generation === 0);
   }

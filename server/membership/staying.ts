@@ -13,7 +13,6 @@
 // with its data.
 
 import { withTransferOptions, type MemberList } from "../../consensus/index.js";
-import { supports } from "../../service/internal.js";
 
 import { displace, RemovedError } from "../identity/admission.js";
 import { newestOf, provesRemoval, showsDropped, type Self } from "../protocol/standing.js";
@@ -104,7 +103,7 @@ export class Staying {
         // Record an unmet founder's incarnation. A reporter that `hasJoined` is not the founder, but its successor.
         const { node, hasJoined, incarnation } = report;
         if (unmetFounders.includes(node.id) && !hasJoined) {
-          await tryPersist(() => identity.meet(node.id, incarnation, /* replace */ false));
+          await tryPersist(() => identity.meet(node.id, incarnation));
         }
       }
     }
@@ -117,9 +116,7 @@ export class Staying {
     if (admission.fromLeaders === fromLeadersBefore && !isLeading) return true;
 
     // One group may drop this node while it still leads or follows another. It then knows no leader of that group.
-    // `reachedVersion` is the highest cluster version of any group, since a group without a leader may be behind.
-    const membersCanChange = supports(cluster.reachedVersion(), "memberChanges");
-    return membersCanChange && cluster.logs.some((log) => log.leaderHint() === null);
+    return cluster.logs.some((log) => log.leaderHint() === null);
   }
 
   /** Whether this node was added, and some group's member lists do not have that change yet. */
@@ -184,7 +181,7 @@ export class Staying {
   #isOwn(report: Report): boolean {
     const { identity, config } = this.#options;
     const ours = identity.clusterIdentity;
-    const theirs = report.clusterIdentity ?? null;
+    const theirs = report.clusterIdentity;
     if (ours !== null && theirs !== null) return ours === theirs;
     // At least one identity is null here, so they are equal only if neither side has one.
     return (

@@ -101,7 +101,7 @@ export class Succession {
   /** Whether this node's side has served since the restore with this floor, as far as any of its nodes can tell. */
   async #showsLife(floor: number): Promise<boolean> {
     const reports = await ownSideOf(this.#options.identity, this.#options.peers);
-    // A peer of a release before 0.14.0 cannot tell, and may be a node of a live cluster that is being upgraded.
+    // A peer of release 0.13.0 cannot tell, and may be a node of a live cluster that is being upgraded.
     const isLive = ({ hasKnownLeader = true, outlivedFloor = 0 }: Report): boolean =>
       hasKnownLeader || outlivedFloor >= floor;
     return this.hasKnownLeader || reports.some(isLive);
@@ -122,11 +122,11 @@ export async function refuseIfSucceeded(identity: Identity, peers: Peers): Promi
 }
 
 function isSuccessor(report: Report, { clusterIdentity, instanceId, outlivedFloor }: Identity): boolean {
-  const other = { identity: report.clusterIdentity ?? null, instanceId: report.instanceId };
+  const other = { identity: report.clusterIdentity, instanceId: report.instanceId };
   // A backup without an identity may be of any cluster with this name, so its restore stops no cluster that has one.
   const mayBeSameCluster = clusterIdentity === null || clusterIdentity === other.identity;
   const isLater = isRestoreOf(other, { identity: clusterIdentity, instanceId });
-  const hasLeader = report.hasLeader ?? report.isLeading === true;
+  const hasLeader = report.hasLeader ?? report.isLeading;
   return mayBeSameCluster && isLater && hasLeader && floorOf(report.instanceId) > outlivedFloor;
 }
 

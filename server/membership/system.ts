@@ -11,7 +11,7 @@
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
-import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
+import { StoppedError } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../parts/node-status.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
@@ -111,8 +111,6 @@ export class System {
     };
     const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newestTarget());
 
-    // A reconciler needs no check of its group's version. A target exists only from cluster version 2 on, so if there
-    // is one, every node understands the log entries that change members.
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
       const desired = (): DesiredMembers | null => this.#newestTarget();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
@@ -149,7 +147,7 @@ export class System {
     await nameCluster({
       identity,
       committed: () => this.committedIdentity(),
-      mayPropose: () => group.raft.getState().isLeader && supports(group.service.versions.cluster, "clusterIdentity"),
+      mayPropose: () => group.raft.getState().isLeader,
       propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { signal }),
       draw: () => newClusterIdentity(runtime, identity.hasFoundedCluster),
       clock: runtime.clock,
@@ -169,8 +167,7 @@ export class System {
     const group = groups.get(USERS_GROUP);
     if (group === undefined || identity.restoredNodes.length === 0) return;
     const attempt = async (): Promise<boolean> => {
-      const mayCommit = group.raft.getState().isLeader && supports(group.service.versions.cluster, "memberChanges");
-      if (this.desired() === null && mayCommit) await this.#commitFounders(group, signal);
+      if (this.desired() === null && group.raft.getState().isLeader) await this.#commitFounders(group, signal);
       return this.desired() !== null;
     };
     await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(ignoreExpected));
@@ -206,20 +203,13 @@ export class System {
 
   // ---- an operator's request ----------------------------------------------------------------------------------------
 
-  /**
-   * Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError
-   */
+  /** Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError */
   async change(request: MemberRequest): Promise<MemberReply> {
     const { clients, groups } = this.#parts;
     const group = groups.get(USERS_GROUP) as Group;
     const client = clients.clientOf(group);
     for (;;) {
       const stored = await client.read(() => this.desired(), READ_DEADLINE);
-      const { cluster } = group.service.versions;
-      if (!supports(cluster, "memberChanges")) {
-        throw new VersionError(versionTooLow(SINCE.memberChanges, cluster, true));
-      }
-
       const before = this.#completeTarget(stored, group);
       const present = this.#presentMembers();
 
@@ -331,32 +321,22 @@ export class System {
     if (this.#isThisNode(node, target)) {
       return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
     }
-    if (node.id !== id) return this.#probeDirectly(node);
+    if (node.id !== id) return this.probeDirectly(node);
     // The other node has this node's id, so this node cannot call it. A follower relays the probe.
     const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
     const relay = followers.find(({ active, isVoter }) => active && isVoter);
     if (relay === undefined) return SILENT;
     const reply = await peers.call<Probe | NoProbe | string>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node));
-    // The follower returns most failures as text; see `relay`.
+    // A follower of release 0.13.0 returns most failures as text.
     if (typeof reply === "string") return { trouble: reply };
     return reply ?? SILENT;
-  }
-
-  /**
-   * Answers a leader's `Probe`, by probing `node` on its behalf. A failure is returned as text, because a leader of
-   * release 0.2.0 expects that. The exception is a node of a cluster with another identity (`isStranger`), for which
-   * text would lose that flag. That is safe, because release 0.2.0 never leads a cluster that has an identity.
-   */
-  async relay(node: NodeAddress): Promise<Probe | NoProbe | string> {
-    const probe = await this.#probeDirectly(node);
-    return "trouble" in probe && !probe.isStranger ? probe.trouble : probe;
   }
 
   /**
    * Asks another node for its description and status. A leader has a follower do so for a node that has the leader's
    * id.
    */
-  async #probeDirectly(node: NodeAddress): Promise<Probe | NoProbe> {
+  async probeDirectly(node: NodeAddress): Promise<Probe | NoProbe> {
     const { peers } = this.#parts;
     const standing = await peers.standingOf(node);
     if (typeof standing === "string") return { trouble: standing, isStranger: peers.isStranger(node) };

@@ -124,7 +124,7 @@ function summaryOf(group: ShardGroup, health: Health | KvraftError, state: Shard
     fullness: kvStatus === undefined ? null : fullness(kvStatus),
     historyBytes: historyBytesOf(samples, group.group ?? DEFAULT_GROUP),
     freeDiskBytes: free.length === 0 ? null : Math.min(...free),
-    releases: [...new Set(statuses.flatMap(({ release }) => release ?? []))],
+    releases: [...new Set(statuses.map(({ release }) => release))],
     verdict: health instanceof KvraftError ? "no node answers" : verdictOf(overviewOf(health)),
   };
 }

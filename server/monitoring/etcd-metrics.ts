@@ -18,7 +18,7 @@ function quotaOf({ store }: Figures): number {
 }
 
 function isLearner({ node, group }: Figures): boolean {
-  return group.members?.members.some(({ id, isVoter }) => id === node.id && !isVoter) === true;
+  return group.members.members.some(({ id, isVoter }) => id === node.id && !isVoter);
 }
 
 const GAUGES: Readonly<Record<string, readonly [help: string, read: (figures: Figures) => number | boolean]>> = {
@@ -37,7 +37,7 @@ const GAUGES: Readonly<Record<string, readonly [help: string, read: (figures: Fi
   etcd_mvcc_db_total_size_in_use_in_bytes: ["size of the store, without its history", ({ store }) => store.bytes],
   etcd_debugging_mvcc_keys_total: ["keys in the store", ({ store }) => store.keys],
   etcd_debugging_mvcc_current_revision: ["revision of the store", ({ store }) => store.revision],
-  etcd_debugging_mvcc_compact_revision: ["revision of the last compaction", ({ etcd }) => etcd.compactRevision ?? 0],
+  etcd_debugging_mvcc_compact_revision: ["revision of the last compaction", ({ etcd }) => etcd.compactRevision],
   etcd_debugging_mvcc_watcher_total: ["open watches", ({ etcd }) => etcd.watches],
   process_resident_memory_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
 };

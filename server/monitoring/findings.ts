@@ -8,7 +8,7 @@ import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";
 import { CLUSTER_VERSION, MIN_SERVING_VERSION } from "../../service/internal.js";
 import { NO_INODES } from "../../storage/index.js";
-import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
+import { RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { overviewOf } from "./member-overview.js";
@@ -309,17 +309,14 @@ export function historyFindings(samples: readonly Sample[], group: string): Find
 
   const unlimitedNodes = samples.filter(({ status }) => {
     const etcd = status?.etcd;
-    // A node without `compactRevision` runs release 0.2.0, which always limits the size of the history.
-    return etcd?.group === group && etcd.compactRevision !== undefined && etcd.historyLimit !== "maxHistoryBytes";
+    return etcd?.group === group && etcd.historyLimit !== "maxHistoryBytes";
   });
   const size = historyBytesOf(unlimitedNodes, group) ?? 0;
   if (size <= DEFAULT_HISTORY_BYTES) return [];
 
   const taken = `group ${group}: the history takes ${bytes(size)} of memory`;
-  const isUnreported = etcdStatuses.some(({ historyLimit }) => historyLimit === undefined);
-  const caveat = isUnreported ? " (an older release does not report whether it is set)" : "";
-  const advice = `unless a client compacts regularly, set historyRetention, for example to 1h${caveat}`;
-  const compacted = Math.max(...etcdStatuses.map(({ compactRevision = 0 }) => compactRevision));
+  const advice = "unless a client compacts regularly, set historyRetention, for example to 1h";
+  const compacted = Math.max(...etcdStatuses.map(({ compactRevision }) => compactRevision));
   return compacted === 0
     ? [{ severity: "warning", text: `${taken}, and has never been compacted`, advice }]
     : [{ severity: "note", text: `${taken}, and was last compacted at revision ${count(compacted)}`, advice }];
@@ -390,7 +387,7 @@ function diskSpaceWarnings({ id, diskSpace }: NodeStatus): Finding[] {
 }
 
 function connectionWarnings({ id, connections }: NodeStatus): Finding[] {
-  if (connections === undefined || connections.used < NEARLY_FULL * connections.limit) return [];
+  if (connections.used < NEARLY_FULL * connections.limit) return [];
   const { used, limit, setBy } = connections;
   const text = `node ${id} has ${count(used)} of the ${count(limit)} client connections that ${setBy} allows`;
   return [{ severity: "warning", text, advice: "raise that limit, or find the program that leaks clients", node: id }];
@@ -408,7 +405,7 @@ function keptFileFindings({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {
 }
 
 function versionNotes(status: NodeStatus, newest: number): Finding[] {
-  const { id, clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
+  const { id, clusterVersion, maxClusterVersion, release } = status;
   const note = (text: string): Finding[] => [{ severity: "note", text, node: id }];
   if (maxClusterVersion < clusterVersion) {
     return note(
@@ -433,7 +430,7 @@ function secretRotationNotes(samples: readonly Sample[]): Finding[] {
   // Existing users rely on keys that derive from the previous secret, so the cluster must first store those.
   const next = rotating.every(({ status }) => status?.previousSecret === "removable")
     ? "remove it once every node and client has the new one"
-    : "keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3, and until every shard group runs with the new one";
+    : "keep it until the cluster has stored the users' keys, which takes a majority, and until every shard group runs with the new one";
   const text = `node ${rotating.map(({ id }) => id).join(", ")}: the previous secret is still accepted; ${next}`;
   return [{ severity: "note", text }];
 }

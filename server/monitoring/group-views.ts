@@ -24,12 +24,11 @@ export interface GroupView {
 export function groupViews(samples: readonly Sample[]): GroupView[] {
   const views = viewsOfAllGroups(samples).map((view) => {
     const replicas = samples.flatMap(({ status }) => allGroups(status)[view.name] ?? []);
-    // Release 0.1.0 does not report `isCaughtUp`, and counts as caught up.
-    if (replicas.some(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false)) return view;
+    if (replicas.some(({ leader, isCaughtUp }) => leader !== null && isCaughtUp)) return view;
 
     const isPaxos = samples.some(({ status }) => status?.engine === "paxos");
     const list = electionMembersOf(replicas, isPaxos);
-    // A node of an older release reports only its committed members, and they may be the newer ones.
+    // Another replica may know newer members to be committed.
     return list === undefined || list.generation < view.generation ? view : { ...view, ...list };
   });
   return views.filter(hasMembers);
@@ -42,7 +41,7 @@ export function groupViews(samples: readonly Sample[]): GroupView[] {
 function electionMembersOf(replicas: readonly GroupStatus[], isPaxos: boolean): MemberList | undefined {
   const aheadFirst = (a: GroupStatus, b: GroupStatus): number =>
     isPaxos ? b.commitIndex - a.commitIndex : b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
-  const lists = replicas.toSorted(aheadFirst).flatMap(({ membersInEffect }) => membersInEffect ?? []);
+  const lists = replicas.toSorted(aheadFirst).map(({ membersInEffect }) => membersInEffect);
   return lists.find(hasMembers);
 }
 
@@ -61,14 +60,9 @@ function hasMembers({ members }: MemberList): boolean {
  */
 function viewsOfAllGroups(samples: readonly Sample[]): GroupView[] {
   const views = new Map<string, GroupView>();
-
-  // Older releases report no members. For them, assume that every sampled node and each of its peers is a voter.
-  const nodeIds = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
-  const assumedMembers = [...nodeIds].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
-
   for (const [name, status] of samples.flatMap((sample) => Object.entries(allGroups(sample.status)))) {
     const best = views.get(name);
-    const { generation = 0, members = assumedMembers } = status.members ?? {};
+    const { generation, members } = status.members;
     const view = { name, status, generation, members };
     // A view without members never replaces a view with members.
     const isBetter = best === undefined || !hasMembers(best) || (hasMembers(view) && isAhead(view, best));
@@ -104,7 +98,7 @@ export function currentDesiredOf(samples: readonly Sample[]): DesiredMembers | n
  */
 export function withoutFormerMembers(samples: readonly Sample[]): readonly Sample[] {
   const replicas = samples.flatMap(({ status }) => Object.values(allGroups(status)));
-  const committedLists = replicas.flatMap(({ members }) => members ?? []);
+  const committedLists = replicas.map(({ members }) => members);
   // A node still belongs to the cluster if a group has it now, or if it is among the desired members.
   const currentLists = [...groupViews(samples), currentDesiredOf(samples) ?? { members: [] }];
   const isFormer = (id: number): boolean =>

@@ -113,7 +113,7 @@ function problemsOf(status: NodeStatus, targets: Targets | undefined): string[] 
   const judgedByTarget = (name: string, group: GroupStatus): GroupStatus => {
     // A group has no target until some node has reported a current commit index. No replica counts as caught up then.
     const hasReachedTarget = Math.min(group.appliedIndex, group.durableIndex) >= (targets.get(name) ?? Infinity);
-    return { ...group, isCaughtUp: group.isCaughtUp !== false && hasReachedTarget };
+    return { ...group, isCaughtUp: group.isCaughtUp && hasReachedTarget };
   };
   return [...new Set([...notReady(withGroups(status, judgedByTarget)), ...full])];
 }
@@ -122,7 +122,7 @@ const votes = (view: GroupView, id: number): boolean => memberOf(view, id)?.isVo
 
 /** Whether a node has a working connection to node `id`. */
 export function reaches({ status }: Sample, id: number): boolean {
-  const works = ({ connection, missedPings = 0 }: PeerStatus): boolean =>
+  const works = ({ connection, missedPings }: PeerStatus): boolean =>
     connection === "ready" && missedPings <= MAX_MISSED_PINGS;
   return status?.peers.some((peer) => peer.id === id && works(peer)) === true;
 }

@@ -14,7 +14,7 @@ type Addressed = Pick<Member, "id" | "address">;
 const IF_TWO = "two nodes stop serving while one restarts, so add a third first, or accept that and ";
 
 /** Whether the node would begin a new cluster on an empty disk, although its cluster has other members. */
-export function isLoneFounder({ foundsAlone = false, peers }: NodeStatus): boolean {
+export function isLoneFounder({ foundsAlone, peers }: NodeStatus): boolean {
   return foundsAlone && peers.length > 0;
 }
 

@@ -33,7 +33,7 @@ type Gauges<S> = Readonly<
 type GaugeSample = [labels: LabelValues<string>, value: number | null];
 
 function idsOf({ members }: GroupStatus, role: "voter" | "learner"): number[] {
-  return members?.members.filter(({ isVoter }) => isVoter === (role === "voter")).map(({ id }) => id) ?? [];
+  return members.members.filter(({ isVoter }) => isVoter === (role === "voter")).map(({ id }) => id);
 }
 
 /** Returns null for a group that is not part of a sharded store. */
@@ -57,7 +57,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     (group) => (group.isChangingMembers ? 1 : 0),
   ],
   // The status calls the state machine's version `rules`.
-  kvraft_state_machine_version: ["active version of the group's state machine", (group) => group.rules ?? null],
+  kvraft_state_machine_version: ["active version of the group's state machine", (group) => group.rules],
   kvraft_term: ["current term, or ballot in Paxos", (group) => group.term],
   kvraft_commit_index: ["index of the last committed entry", (group) => group.commitIndex],
   kvraft_applied_index: ["index of the last applied entry", (group) => group.appliedIndex],
@@ -78,7 +78,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   ],
   kvraft_bad_snapshots: [
     "snapshots that have arrived with a wrong checksum since the node started",
-    (group) => group.badSnapshots ?? null,
+    (group) => group.badSnapshots,
   ],
   // In a comparison, all replicas hash their state at one log index, and exchange the checksums.
   kvraft_compared_index: [
@@ -90,7 +90,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     (group) => (group.comparison?.verdict === "conflict" ? 1 : 0),
   ],
   kvraft_rebuilding: ["1 while a replica that has diverged is being rebuilt", (group) => (group.isRebuilding ? 1 : 0)],
-  kvraft_rebuilds: ["times that the replica has diverged since the node started", (group) => group.rebuilds ?? null],
+  kvraft_rebuilds: ["times that the replica has diverged since the node started", (group) => group.rebuilds],
   kvraft_keys: ["keys in the store", (group) => group.store?.keys ?? null],
   kvraft_store_bytes: ["size of the keys and values, plus an overhead per key", (group) => group.store?.bytes ?? null],
   kvraft_history_bytes: ["size of the change history", (group) => group.store?.historyBytes ?? null],
@@ -110,7 +110,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "1 while the store nearly fills this node's memory, and its limits do not protect the node",
     (group) => group.store && (isTooSmall(group.store) ? 1 : 0),
   ],
-  // A store may grow to what a majority of the nodes can hold. The "old limit" is that of older releases: what the
+  // A store may grow to what a majority of the nodes can hold. The "old limit" is what the
   // leader can hold.
   kvraft_store_keeps_old_limit: [
     "1 while only the leader's memory limits the store, because it was too large for a majority at its upgrade",
@@ -118,7 +118,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   ],
   kvraft_expiry_lag_seconds: [
     "how long the earliest lease or TTL that has not expired yet is overdue; 0 on a follower",
-    (group) => group.store && (group.store.expiryLagMs ?? 0) / 1000,
+    (group) => group.store && group.store.expiryLagMs / 1000,
   ],
   kvraft_watches: [
     "watches and lock waiters of kvraft's own clients, which maxWatches limits",
@@ -155,17 +155,14 @@ const PEER_GAUGES: Gauges<PeerStatus> = {
 };
 
 const NODE_GAUGES: Gauges<NodeStatus> = {
-  kvraft_cluster_version: ["active cluster version on the node", (node) => node.clusterVersion ?? null],
+  kvraft_cluster_version: ["active cluster version on the node", (node) => node.clusterVersion],
   kvraft_ready: ["1 while /readyz answers 200", (node) => (notReady(node).length === 0 ? 1 : 0)],
   kvraft_lone_founder: [
     "1 if the node has peers, but would begin a new cluster on an empty disk",
     (node) => (isLoneFounder(node) ? 1 : 0),
   ],
-  kvraft_disk_free_bytes: ["free space for the data directory", (node) => node.freeDiskBytes ?? null],
-  kvraft_disk_reserve_bytes: [
-    "part of the free space that the node holds in reserve",
-    (node) => node.reserveBytes ?? null,
-  ],
+  kvraft_disk_free_bytes: ["free space for the data directory", (node) => node.freeDiskBytes],
+  kvraft_disk_reserve_bytes: ["part of the free space that the node holds in reserve", (node) => node.reserveBytes],
   kvraft_disk_full: ["1 while the disk has no room for more data", (node) => (node.diskSpace === "full" ? 1 : 0)],
   kvraft_slow_disk_seconds: ["time of a sync while the disk stays slow, or 0", (node) => slowMsOf(node) / 1000],
   kvraft_files_gone: ["1 while the node's files are deleted, moved or replaced", (node) => (node.filesGone ? 1 : 0)],
@@ -174,7 +171,7 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
     (node) => (node.split ? 1 : 0),
   ],
   kvraft_awaits_repair: ["1 while a node with damaged files waits to be replaced", (node) => (node.isDamaged ? 1 : 0)],
-  kvraft_node_damage_found: ["damage found at the start, or later in node.json", (node) => node.damageFound ?? null],
+  kvraft_node_damage_found: ["damage found at the start, or later in node.json", (node) => node.damageFound],
   kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],
   kvraft_memory_resident_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
   kvraft_memory_heap_bytes: ["used JavaScript heap of the process", () => getHeapStatistics().used_heap_size],
@@ -325,7 +322,7 @@ export class NodeMetrics {
   }
 
   /** The etcd port counts its calls itself, because a labelled counter is too slow for every call. */
-  #copyEtcdPortCounts({ group, calls, evictedRevisions = 0 }: EtcdStatus): void {
+  #copyEtcdPortCounts({ group, calls, evictedRevisions }: EtcdStatus): void {
     this.#evicted.reset();
     this.#evicted.inc({ group }, evictedRevisions);
     this.#etcdCalls.reset();

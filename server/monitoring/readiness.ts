@@ -72,7 +72,7 @@ function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   const indexes = new Map<string, number>();
   for (const [name, group] of samples.flatMap(({ status }) => Object.entries(allGroups(status)))) {
     // Followers count too, because the leader may not be among the polled nodes.
-    if (!group.isSettled && group.isCaughtUp !== true) continue;
+    if (!group.isSettled && !group.isCaughtUp) continue;
     indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));
   }
   return indexes;

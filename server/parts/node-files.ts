@@ -150,9 +150,8 @@ export class NodeFiles {
     const isSuperseded = config.replaceLostData && (await isOutdated(identity, config.address, this.#options.peers()));
     if (isSuperseded) await identity.noteOutdated(runtime);
 
-    // Take a new incarnation if logs are missing. If none is, `replaceLostData` may be a mistake, and the result
-    // is the error for that. It counts only if opening the groups finds no damage either.
-    const nothingLostError = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
+    // Take a new incarnation if logs are missing.
+    if (config.replaceLostData) await identity.replaceLost(groups, runtime);
     if (isSuperseded) {
       logger.warn({ dir: identity.directory }, OUTDATED_WARNING);
     } else if (identity.isDamaged) {
@@ -162,7 +161,6 @@ export class NodeFiles {
     // Wait for all groups even if one fails, so that those that did open can be closed.
     const results = await Promise.allSettled(groups.map((group) => this.#openGroup(group)));
     for (const result of results) if (result.status === "rejected") throwWithCopyAdvice(result.reason);
-    if (nothingLostError !== null && !identity.isDamaged) throw nothingLostError;
   }
 
   async #openGroup(group: string): Promise<void> {

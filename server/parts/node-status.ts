@@ -1,7 +1,7 @@
 // Builds a node's `NodeStatus` from its parts. `node.status()`, the admin RPC `Status`, the health probes and the
 // metrics all use it.
 
-import { newestClusterVersion, supports } from "../../service/internal.js";
+import { newestClusterVersion } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -75,10 +75,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
 
   // `USERS_GROUP` is the system group, which holds the users and the desired members. `listed` has the groups that a
   // program sees, and lacks the system group if there is no authentication. The status then reports that group
-  // separately, once the cluster version puts it to use, or if it has failed.
+  // separately.
   const hiddenSystem = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
-  const reportsSystem =
-    hiddenSystem !== undefined && (supports(clusterVersion, "memberChanges") || hiddenSystem.failure !== null);
 
   const state = refreshMemberState(parts);
   // A new member's promotion may wait until a shard map lists its address.
@@ -136,7 +134,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     ...(awaitedFounders.length > 0 && { awaitedFounders }),
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
-    ...(reportsSystem && { system: statusOf(hiddenSystem) }),
+    ...(hiddenSystem && { system: statusOf(hiddenSystem) }),
     desired: parts.system.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: state.name === "removed",

@@ -69,7 +69,7 @@ function askUntilLeader(identity: Identity, peers: Peers): Promise<Standing[]> {
       const standing = await peers.standingOf(node);
       if (typeof standing === "string" || !standing.isAdmitted || !isOwn(identity, standing)) return;
       standings.push(standing);
-      if (standing.isLeading === true) resolve(standings);
+      if (standing.isLeading) resolve(standings);
     };
     Promise.all(peers.contacts().map(ask)).then(() => resolve(standings), reject);
   });

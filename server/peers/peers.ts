@@ -9,7 +9,7 @@
 // the connections.
 
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
-import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { Internal, isIP, withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import { isIdentityRefusal, isWrongServer, RefusedError, silentLogger } from "../../transport/index.js";
@@ -376,9 +376,7 @@ export class Peers {
 
   /** Asks any node what it knows of itself and of the members. Resolves to the reason if it does not answer. */
   async standingOf(node: NodeAddress): Promise<Standing | string> {
-    const reply = await this.#send<Standing>(node, `${JOINING_SERVICE}.Standing`, []).catch((error: unknown) =>
-      error instanceof RemoteError && error.code === "UNKNOWN_SERVICE" ? "it runs an older release" : null,
-    );
+    const reply = await this.#send<Standing>(node, `${JOINING_SERVICE}.Standing`, []).catch(() => null);
     return reply ?? this.#connections.to(node)?.end.about().trouble ?? "it does not answer";
   }
 
@@ -439,7 +437,7 @@ export class Peers {
 
   /**
    * Tells the peers that this node is listening, because it gets no heartbeats until they have reconnected. The signal
-   * is a request for their standing, which older releases accept too. A peer that misses it reconnects after its
+   * is a request for their standing. A peer that misses it reconnects after its
    * backoff.
    */
   inviteReconnects(): void {

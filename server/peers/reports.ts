@@ -36,9 +36,9 @@ export function reportsOfIntended(
   known: string | null,
 ): Report[] {
   const seeds = reports.filter(({ node }) => configured.some((each) => keyOf(each) === keyOf(node)));
-  const identityOf = ({ clusterIdentity = null }: Report): string | null => clusterIdentity;
-  // `callsAt` is the address at which the reporter calls this node as a member. Release 0.2.0 omits it.
-  const callers = reports.filter(({ callsAt }) => callsAt === undefined || callsAt === addressText(address));
+  const identityOf = ({ clusterIdentity }: Report): string | null => clusterIdentity;
+  // `callsAt` is the address at which the reporter calls this node as a member.
+  const callers = reports.filter(({ callsAt }) => callsAt === addressText(address));
   const asked = seeds.length > 0 ? seeds : callers;
   if (asked.length === 0 && known === null) return [];
   const countOf = (identity: string | null): number => asked.filter((report) => identityOf(report) === identity).length;

@@ -108,7 +108,7 @@ export class SplitWatch {
     const standing = await ask(node, signal);
     if (standing?.isAdmitted !== true) return;
 
-    const { clusterIdentity: identity = null, instanceId } = standing;
+    const { clusterIdentity: identity, instanceId } = standing;
     const other = { identity, instanceId };
     if (!isRestoreOf(other, lineage()) && !isRestoreOf(lineage(), other)) return;
     const address = addressText(node);

@@ -52,13 +52,13 @@ export type AdminReply =
       readonly status: NodeStatus;
       /** `Users`: the cluster's users. */
       readonly users?: readonly UserRecord[];
-      /** `Users`: the names of the removed users. A node of release 0.2.0 omits it. */
+      /** `Users`: the names of the removed users. */
       readonly removed?: readonly string[];
       /** `Users`: what the client needs to issue secrets. */
       readonly overview?: UsersOverview;
       /** `Rights`: the prefixes that the caller may read. */
       readonly readable?: readonly string[];
-      /** `Rights`: whether the caller is an operator. A node of release 0.6.0 or earlier omits it. */
+      /** `Rights`: whether the caller is an operator. */
       readonly isOperator?: boolean;
       /** `ChangeMembers`: the desired members after the request. */
       readonly change?: MemberReply;
@@ -70,7 +70,7 @@ export type AdminReply =
   | {
       readonly ok: false;
       readonly code: string;
-      /** The error's own code, if `code` is a more general one that older clients know. */
+      /** The error's own code, if `code` is a more general one. Release 0.13.0 sends NODE_TOO_SMALL in this way. */
       readonly exactCode?: string;
       readonly message: string;
       readonly leader: number | null;
@@ -89,7 +89,7 @@ export interface UserRecord extends User {
 }
 
 /**
- * The data that a client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none.
+ * The data that a client needs to issue users' secrets. A node without a secret sends none.
  *
  * Authentication is mutual, so a user's secret also contains the nodes' public key. The nodes derive that key pair from
  * the secret that they share, and so it changes with that secret. The cluster then keeps the old pair, as a "retired
@@ -112,7 +112,7 @@ export interface MeetReply {
   readonly incarnation: string;
   /** The replying node's record of the caller, after this call. */
   readonly known: KnownPeer;
-  /** Whether the replying node may vote. Releases before 0.14.0 omit it. */
+  /** Whether the replying node may vote. Release 0.13.0 omits it. */
   readonly isAdmitted?: boolean;
 }
 
@@ -130,7 +130,8 @@ export interface KnownPeer {
 /**
  * Creates the service with which nodes introduce themselves. Only peers may call it. The caller of `Meet` sends:
  * - its own `id` and `incarnation`;
- * - `replace`, which makes this node overwrite the incarnation that it has recorded for the caller;
+ * - `replace`, which makes this node overwrite the incarnation that it has recorded for the caller. Only release 0.13.0
+ *   sets it, after it has checked that no vote or commit depends on the data that it has lost;
  * - optionally `meant`, the incarnation that it has recorded for this node. By that, a new node recognizes a call
  *   that is meant for an earlier node at its address.
  */

@@ -6,7 +6,7 @@
 export const REPLICA_SERVICE = "Replica";
 
 /**
- * The outcome of a comparison for one replica. From cluster version 4 on, a replica whose state was copied from another
+ * The outcome of a comparison for one replica. A replica whose state was copied from another
  * counts as one with that source towards a majority.
  * - `agrees`: a majority of the voters have the same state as this replica.
  * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and
@@ -38,10 +38,8 @@ export interface ComparisonStatus {
   readonly failure: string | null;
   /** It is null until the other replicas have been asked. */
   readonly verdict: Verdict | null;
-  /**
-   * Whether the state was a copy of another replica's, which no earlier comparison had confirmed. Absent before 0.4.0.
-   */
-  readonly isCopy?: boolean;
+  /** Whether the state was a copy of another replica's, which no earlier comparison had confirmed. */
+  readonly isCopy: boolean;
   /** @internal Present if the replica differs although it has been rebuilt, and goes on serving. */
   readonly differsAgain?: true;
 }

@@ -13,7 +13,7 @@ import { ANY_INSTANCE, isNamedRestore, NAMED_RESTORE, type InstanceId } from "..
 
 const RANDOM_BYTES = 8;
 /**
- * Marks an identity from which etcd's cluster id derives. Releases before 0.14.0 derive that id from the cluster's name
+ * Marks an identity from which etcd's cluster id derives. Release 0.13.0 derives that id from the cluster's name
  * alone, so a cluster that has run them must keep doing so. They treat a marked identity like any other, if it has only
  * letters and digits.
  */
@@ -25,7 +25,7 @@ const FOUNDING_SUFFIX = "n";
  */
 export type RestoreKind = "successor" | "named" | "trial";
 
-/** A trial's id starts with a negative number, so that clients of older releases take it for an earlier instance. */
+/** A trial's id starts with a negative number, so that no client takes it for a later instance of its cluster. */
 export function newInstanceId(floor: number, kind: RestoreKind, runtime: Runtime): string {
   const id = `${floor}-${randomHex(runtime)}`;
   return { successor: id, named: id + NAMED_RESTORE, trial: `-${id}` }[kind];

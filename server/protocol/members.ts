@@ -53,10 +53,8 @@ export interface Membership {
   readonly generation: number;
   /** The members, sorted by id, with their advertised addresses. */
   readonly members: readonly Member[];
-  /**
-   * The replying node's current view of its cluster, which may be newer than at the handshake. Release 0.2.0 omits it.
-   */
-  readonly cluster?: {
+  /** The replying node's current view of its cluster, which may be newer than at the handshake. */
+  readonly cluster: {
     /** The cluster's random id, or null if the node knows none. */
     readonly identity: string | null;
     /**
@@ -75,7 +73,7 @@ export interface Membership {
  * election does not wake every long poll.
  */
 export function digestOf({ generation, members, cluster }: Membership): number {
-  return crc32(JSON.stringify([generation, members, cluster?.identity, cluster?.instanceId]));
+  return crc32(JSON.stringify([generation, members, cluster.identity, cluster.instanceId]));
 }
 
 /** The members as a node knows them. */
@@ -143,8 +141,8 @@ export function makeMembersService(source: MembershipSource, node?: PolledNode):
       sentDigest === currentDigest ? current.members : undefined,
       holdMs - POLL_MS,
     );
-    // A client of release 0.2.0 sends no digest. Assume that it has this node's last reply to a poll. If there was
-    // none, assume that it has the current members, from a call of `List`.
+    // A client that has no list from this connection yet sends no digest. Assume that it has this node's last reply to
+    // a poll. If there was none, assume that it has the current members, from a call of `List`.
     const clientDigest = sentDigest ?? digestOf({ ...current, members: clientMembers ?? current.members });
 
     const reply = (): Membership => {

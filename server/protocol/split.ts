@@ -3,7 +3,7 @@
 // while it cannot reach the restored nodes (../membership/succession.ts).
 //
 // Clients (../client/split-warning.ts) and nodes (../peers/split-watch.ts) each notice a split by themselves, because
-// the other side may run an older release.
+// either may be the only one that reaches both sides.
 
 import { floorOf } from "./instance.js";
 

@@ -7,7 +7,7 @@
 
 import type { Member, MemberList } from "../../consensus/index.js";
 
-/** The service, in the reserved group "node", that only peers may call. Release 0.1.0 does not have it. */
+/** The service, in the reserved group "node", that only peers may call. */
 export const JOINING_SERVICE = "Joining";
 
 /** A node's capacity, for all its groups together. A figure is Infinity if there is no limit, or none is known. */
@@ -25,20 +25,17 @@ export interface Standing {
   readonly incarnation: string;
   /** The id of the cluster's last restore from a backup, or null if there was none (instance.ts). */
   readonly instanceId: string | null;
-  /**
-   * The random id of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next
-   * three fields.
-   */
-  readonly clusterIdentity?: string | null;
+  /** The random id of the node's cluster, or of the one that it waits to join. */
+  readonly clusterIdentity: string | null;
   /** The address that the node's own configuration gives it. */
-  readonly address?: string;
+  readonly address: string;
   /**
    * The address at which the node calls the member with the caller's id, or null if no committed member has that id.
    */
-  readonly callsAt?: string | null;
+  readonly callsAt: string | null;
   /** Whether the node leads a group. */
-  readonly isLeading?: boolean;
-  /** Whether the node knows a leader of some group. Releases before 0.14.0 omit this and the next two fields. */
+  readonly isLeading: boolean;
+  /** Whether the node knows a leader of some group. Release 0.13.0 omits this and the next two fields. */
   readonly hasLeader?: boolean;
   /** Whether it has known one since its process started. */
   readonly hasKnownLeader?: boolean;
@@ -48,12 +45,13 @@ export interface Standing {
   readonly isAdmitted: boolean;
   /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */
   readonly isWaiting: boolean;
-  /** Present while the node `isWaiting`. Release 0.2.0 omits it. */
+  /** Present while the node `isWaiting`. */
   readonly capacity?: Capacity;
-  /** The size of the node's heap, and the memory that it may use. Releases before 0.4.0 omit it. */
+  /** The size of the node's heap, and the memory that it may use, if its runtime knows them. */
   readonly memory?: { readonly heapBytes: number; readonly memoryBytes: number };
   /** Whether the node became a member by being added, and not by bootstrapping. */
   readonly hasJoined: boolean;
+  /** The lowest cluster version among the node's groups. Only release 0.13.0 reads it. */
   readonly clusterVersion: number;
   /** The incarnation under which the node knows the caller, from their first meeting, or null if they have not met. */
   readonly known: string | null;

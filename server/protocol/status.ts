@@ -1,6 +1,5 @@
 // The status that a node reports about itself and its groups, and the checks behind /readyz and /healthz (`notReady`
-// and `notHealthy`). `kvraft status`, the dashboard and the metrics all read it. A status may come from a node of an
-// older release, so the fields that were added later are optional.
+// and `notHealthy`). `kvraft status`, the dashboard and the metrics all read it.
 
 import type { DesiredMembers, MemberList } from "../../consensus/index.js";
 import type { FollowerStatus, Role } from "../../raft/internal.js";
@@ -35,7 +34,7 @@ export interface ShardingStatus {
   /** The name under which the group has joined, or null if it only holds the map. */
   readonly name: string | null;
   readonly hasMap: boolean;
-  /** In the group with the map, the number of shards whose move makes no progress. Release 0.2.0 does not report it. */
+  /** In the group with the map, the number of shards whose move makes no progress. */
   readonly blockedMoves?: number;
   /** The shards that the group serves, receives or has frozen. */
   readonly shards: readonly Pick<ShardReport, "shard" | "epoch" | "state" | "keys" | "bytes" | "revision">[];
@@ -49,44 +48,35 @@ export interface GroupStatus {
   readonly role: Role;
   /** Whether this node is the leader and has committed everything that earlier leaders may have committed. */
   readonly isSettled: boolean;
-  /**
-   * Whether this node has applied what the leader had recently committed. Release 0.1.0 reports neither this nor the
-   * versions.
-   */
-  readonly isCaughtUp?: boolean;
+  /** Whether this node has applied what the leader had recently committed. */
+  readonly isCaughtUp: boolean;
   /** Present while transfers to the `preferredLeaders` are paused: the time that is left of the pause. */
   readonly preferencePausedMs?: number;
   /** The cluster version at `appliedIndex`. */
-  readonly clusterVersion?: number;
+  readonly clusterVersion: number;
   /** The version of the state machine at `appliedIndex`. The API calls such a version "rules". */
-  readonly rules?: number;
+  readonly rules: number;
   /** The newest version of a custom state machine that this node can apply. */
   readonly newestRules?: number;
   /**
    * The members that this node knows to be committed. After a restart, they can be outdated until there is a leader. In
    * the list with which a cluster began, the addresses and incarnations (ids of data directories) are "".
    */
-  readonly members?: MemberList;
-  /**
-   * The members by which this node counts votes. With Raft, that is the last list in its log, committed or not.
-   * Releases before 0.12.0 do not report it.
-   */
-  readonly membersInEffect?: MemberList;
+  readonly members: MemberList;
+  /** The members by which this node counts votes. With Raft, that is the last list in its log, committed or not. */
+  readonly membersInEffect: MemberList;
   /** Whether the group has not reached the desired members yet. */
   readonly isChangingMembers?: boolean;
-  /**
-   * This replica's part in the latest comparison of the replicas' state checksums, or null if there was none. Release
-   * 0.2.0 omits `comparison`, `isRebuilding`, `rebuilds` and `badSnapshots`.
-   */
-  readonly comparison?: ComparisonStatus | null;
+  /** This replica's part in the latest comparison of the replicas' state checksums, or null if there was none. */
+  readonly comparison: ComparisonStatus | null;
   /**
    * Whether this replica's state differs from a majority's, so that it serves nothing until it has copied their state.
    */
-  readonly isRebuilding?: boolean;
+  readonly isRebuilding: boolean;
   /** The times that the replica has diverged since the node started. */
-  readonly rebuilds?: number;
+  readonly rebuilds: number;
   /** The snapshots that have arrived with a wrong checksum since the node started. */
-  readonly badSnapshots?: number;
+  readonly badSnapshots: number;
   readonly term: number;
   readonly leader: number | null;
   readonly votedFor: number | null;
@@ -127,8 +117,8 @@ export interface PeerStatus {
   readonly id: number;
   readonly address: string;
   readonly connection: EndState["status"];
-  /** The pings in a row that the peer has not answered. Release 0.2.0 does not report them. */
-  readonly missedPings?: number;
+  /** The pings in a row that the peer has not answered. */
+  readonly missedPings: number;
   /** The reason why the peer is not connected, or null. */
   readonly error: string | null;
   /** Present if the peer is not connected, and the lookups of its name fail or are slow. */
@@ -147,18 +137,15 @@ export interface EtcdStatus {
   readonly group: string;
   readonly connections: number;
   readonly watches: number;
-  /** The revision of the last compaction, or 0. Release 0.2.0 does not report it. */
-  readonly compactRevision?: number;
+  /** The revision of the last compaction, or 0. */
+  readonly compactRevision: number;
   /**
    * The number of revisions that the history has evicted although no client had compacted them. It counts from the
-   * node's start. Release 0.2.0 does not report it.
+   * node's start.
    */
-  readonly evictedRevisions?: number;
-  /**
-   * The setting that limits the history, or null if it grows until a client compacts it. Releases before 0.4.0 do not
-   * report it.
-   */
-  readonly historyLimit?: "historyRetention" | "maxHistoryBytes" | null;
+  readonly evictedRevisions: number;
+  /** The setting that limits the history, or null if it grows until a client compacts it. */
+  readonly historyLimit: "historyRetention" | "maxHistoryBytes" | null;
   /** The number of finished calls and streams since the start, by method and then by the name of the gRPC status. */
   readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
   /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */
@@ -178,20 +165,17 @@ export type DiskSpace = "ok" | "freeing" | "full";
 export interface NodeStatus {
   readonly id: number;
   readonly clusterId: string;
-  /**
-   * The random identity of the cluster. It is null below cluster version 3 and without persistence. Release 0.2.0 omits
-   * it.
-   */
-  readonly clusterIdentity?: string | null;
-  /** The version of the package. Nodes of release 0.1.0 report neither this nor the cluster versions. */
-  readonly release?: string;
+  /** The random identity of the cluster. It is null until the node knows it, and without persistence. */
+  readonly clusterIdentity: string | null;
+  /** The version of the package. */
+  readonly release: string;
   /** The cluster version that all groups of this node have reached. */
-  readonly clusterVersion?: number;
+  readonly clusterVersion: number;
   /**
    * The highest cluster version that this node accepts: the newest of its release, capped by the setting of the same
    * name.
    */
-  readonly maxClusterVersion?: number;
+  readonly maxClusterVersion: number;
   /** The address that the node listens on. Peers and clients connect to `advertised`. */
   readonly address: string;
   readonly advertised: string;
@@ -216,18 +200,13 @@ export interface NodeStatus {
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;
-  /**
-   * The free space for the data directory, sampled every two seconds, or null if it is unknown. Release 0.2.0 omits it.
-   */
-  readonly freeDiskBytes?: number | null;
-  /** Whether the disk has room for more data. Release 0.2.0 omits it. */
-  readonly diskSpace?: DiskSpace;
-  /** The part of `freeDiskBytes` that the node holds in reserve. Release 0.2.0 omits it. */
-  readonly reserveBytes?: number;
-  /**
-   * The files that repairs have set aside, sampled every two seconds. It is omitted if there are none, and before
-   * release 0.4.0.
-   */
+  /** The free space for the data directory, sampled every two seconds, or null if it is unknown. */
+  readonly freeDiskBytes: number | null;
+  /** Whether the disk has room for more data. */
+  readonly diskSpace: DiskSpace;
+  /** The part of `freeDiskBytes` that the node holds in reserve. */
+  readonly reserveBytes: number;
+  /** The files that repairs have set aside, sampled every two seconds. It is omitted if there are none. */
   readonly keptFiles?: {
     /** The size of all these files. */
     readonly bytes: number;
@@ -237,20 +216,15 @@ export interface NodeStatus {
     /** The paths of the ten largest of those. */
     readonly operatorPaths: readonly string[];
   };
-  /**
-   * Whether the node has started with damaged files, and waits for its cluster to replace it. Release 0.2.0 omits it.
-   */
-  readonly isDamaged?: boolean;
-  /** How often the node has found damage at its start, or later in node.json. Release 0.2.0 omits it. */
-  readonly damageFound?: number;
+  /** Whether the node has started with damaged files, and waits for its cluster to replace it. */
+  readonly isDamaged: boolean;
+  /** How often the node has found damage at its start, or later in node.json. */
+  readonly damageFound: number;
   readonly engine: string;
-  /** How far the node is on its way into or out of the cluster. Release 0.2.0 omits it. */
-  readonly memberState?: MemberStateName;
-  /**
-   * Whether the node's `nodes` lists only itself, so that it begins a new cluster on an empty disk. Release 0.2.0 omits
-   * it.
-   */
-  readonly foundsAlone?: boolean;
+  /** How far the node is on its way into or out of the cluster. */
+  readonly memberState: MemberStateName;
+  /** Whether the node's `nodes` lists only itself, so that it begins a new cluster on an empty disk. */
+  readonly foundsAlone: boolean;
   /**
    * Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than
    * wiped.
@@ -261,16 +235,16 @@ export interface NodeStatus {
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
   /**
-   * The internal system group, which holds the users and, from cluster version 2 on, the desired members. A node
+   * The internal system group, which holds the users and the desired members. A node
    * without authentication reports it here. A node with a secret or TLS reports it as `groups.users` instead.
    */
   readonly system?: GroupStatus;
   /** The members that the cluster should have, or null if they have never been changed. */
-  readonly desired?: DesiredMembers | null;
+  readonly desired: DesiredMembers | null;
   /** Present while a change of members waits for a shard map. It says which node waits, and what to do. */
   readonly changeWaitsFor?: string;
   /** Whether the node has learned that it is no longer a member. */
-  readonly isRemoved?: boolean;
+  readonly isRemoved: boolean;
   readonly peers: readonly PeerStatus[];
   /** The number of client connections. */
   readonly clients: number;
@@ -280,7 +254,7 @@ export interface NodeStatus {
   readonly filesGone?: string;
   /**
    * @internal The nodes of both sides, while the cluster is split by a restore (split.ts). A client adds those that it
-   * has seen itself, because nodes before release 0.13.0 report none.
+   * has seen itself.
    */
   readonly split?: readonly Sighting[];
   /** Present if the disk or a link stays slow. */
@@ -289,8 +263,8 @@ export interface NodeStatus {
   readonly preferredLeaders?: readonly number[];
   /** Names each certificate in use that has expired, or soon will. */
   readonly expiryWarnings?: readonly string[];
-  /** The client connections of all ports, their limit, and what sets it. Release 0.3.0 omits this. */
-  readonly connections?: { readonly used: number; readonly limit: number; readonly setBy: string };
+  /** The client connections of all ports, their limit, and what sets it. */
+  readonly connections: { readonly used: number; readonly limit: number; readonly setBy: string };
   /**
    * The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and
    * clients.
@@ -324,7 +298,7 @@ export type Sample =
  * - `member`: it has that role in every group.
  *
  * A node that has lost its data, and was started with `replaceLostData`, asks to be accepted again:
- * - `replacing`: its fellow founders may accept it, even without a change of members.
+ * - `replacing`: its fellow founders confirm it without a change of members if none of them knows an earlier disk.
  * - `rejoining`: it has no fellow founders, and must be added anew.
  *
  * A running node never leaves the other states:
@@ -428,7 +402,7 @@ function problemOf(
   if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes, disk.lastSyncMs)) {
     return `group ${name}: the disk hangs`;
   }
-  if (isCaughtUp !== false) return null;
+  if (isCaughtUp) return null;
   return `group ${name} has not caught up with ${role === "leader" ? "its own commits" : "its leader"}`;
 }
 

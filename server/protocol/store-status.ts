@@ -11,27 +11,25 @@ export interface StoreStatus {
   readonly bytes: number;
   /** The size at which the store is full. By default it is lower if the heap will be full before the memory is. */
   readonly maxBytes: number | null;
-  /** The part of `bytes` that lies on V8's heap. Release 0.2.0 does not report it. */
-  readonly heapBytes?: number;
+  /** The part of `bytes` that lies on V8's heap. */
+  readonly heapBytes: number;
   /** The size of the change history. See `maxHistoryBytes`. */
   readonly historyBytes: number;
   readonly revision: number;
   readonly sessions: number;
-  /** The watches and lock waiters of kvraft's own clients that this node holds. It is absent before 0.5.0. */
-  readonly watches?: number;
+  /** The watches and lock waiters of kvraft's own clients that this node holds. */
+  readonly watches: number;
   /**
    * How far expiry lags: the time since the earliest deadline of a lease or TTL that still awaits its expiry. It is 0
-   * on a follower, and absent before 0.5.0.
+   * on a follower.
    */
-  readonly expiryLagMs?: number;
+  readonly expiryLagMs: number;
   /**
    * The store's size as a fraction of what this node's heap or memory holds safely, whichever is scarcer. It can
-   * exceed 1. Releases before 0.4.0 omit this and the next two fields.
+   * exceed 1.
    */
   readonly ownMemory?: { readonly fullness: number; readonly kind: "heap" | "memory" };
-  /**
-   * The node whose heap or memory sets `maxBytes`. It is absent if `maxStateBytes` does, and below cluster version 4.
-   */
+  /** The node whose heap or memory sets `maxBytes`. It is absent if `maxStateBytes` does. */
   readonly limitedBy?: { readonly node: number; readonly kind: "heap" | "memory" };
   /**
    * Present while only the leader's memory limits the store, because the store was too large for a majority's memory

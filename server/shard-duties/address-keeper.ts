@@ -27,8 +27,6 @@ const RETRY_MS = 1000;
 
 export interface AddressKeeperOptions {
   readonly routes: StoreRoutes;
-  /** Whether the map records the identities of its groups. */
-  readonly keepsIdentities: () => boolean;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -98,13 +96,12 @@ export class AddressKeeper {
 
   /** Stores in the map the identity of a group that has joined without one. */
   async #recordIdentity(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {
-    const { keepsIdentities, logger, routes } = this.#options;
+    const { logger, routes } = this.#options;
     const { group, discovery } = connection;
     const hasShownIdentity = discovery.home.identity !== null;
-    if (!hasShownIdentity || !keepsIdentities()) return;
+    if (!hasShownIdentity) return;
 
-    // The result is undefined while the group's cluster version still allows a release that has no identities.
-    const clusterIdentity = await connection.lastingIdentity(READ_TIMEOUT_MS);
+    const clusterIdentity = await connection.fetchIdentity(READ_TIMEOUT_MS);
     if (clusterIdentity === undefined) return;
 
     const identified = { ...group, clusterIdentity };

@@ -6,7 +6,7 @@
 // Each step can be repeated, and a refused group is left unchanged.
 
 import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../runtime/index.js";
-import { SINCE, supports, VersionError } from "../../service/internal.js";
+import { MIN_SERVING_VERSION, VersionError } from "../../service/internal.js";
 import {
   GroupInUseError,
   groupsOf,
@@ -38,15 +38,13 @@ export interface AdmissionContext {
    * along with the users. `UsersOverview` in ../protocol/admin.ts explains why.
    */
   readonly retiredKeys: readonly Uint8Array[];
-  /** Whether the map records the identity of each group's cluster, which is a random id. */
-  readonly keepsIdentities: boolean;
   readonly signal: AbortSignal;
 }
 
 /** The users of the map's cluster, and of the one that joins. */
 export interface Users {
   readonly own: UserTable;
-  readonly theirs: UserTable & { readonly remembersRemoved?: boolean };
+  readonly theirs: UserTable;
 }
 
 const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], removed: [] } };
@@ -81,9 +79,9 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     await checkNodes(client, given, context.clock);
     // Wait until the connection has chosen its cluster, because the addresses may lead to several.
     await connection.discovery.untilHome();
-    // All further steps must reach that same cluster, so pin the group to its identity. A cluster whose version is too
-    // old has none.
-    const clusterIdentity = await connection.lastingIdentity(STEP_MS);
+    // All further steps must reach that same cluster, so pin the group to its identity. A cluster without persistence
+    // has none.
+    const clusterIdentity = await connection.fetchIdentity(STEP_MS);
     const withIdentity = clusterIdentity === undefined ? given : { ...given, clusterIdentity };
     const report = await controller.admit(withIdentity, { ...limits, dryRun: true });
     checkShards(state, given, report);
@@ -101,15 +99,12 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     await controller.admit(withIdentity, writing);
     if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, WRITE_MS);
 
-    // 3. Record the cluster's identity in the map, if the map keeps identities. That fails if the map has changed.
-    let isIdentified = true;
-    if (context.keepsIdentities) {
-      isIdentified = await identifyAdmitted(controller, state, { ...withIdentity, ...group }, writing);
-    }
+    // 3. Record the cluster's identity in the map. That fails if the map has changed.
+    const isIdentified = await identifyAdmitted(controller, state, { ...withIdentity, ...group }, writing);
 
     // 4. Tell the group which of its addresses the map has, so that its changes of members wait for the map even before
     // it has a shard. This needs an identity. Once the map has the group, the map's leader sends these receipts.
-    const needsReceipt = context.keepsIdentities && clusterIdentity !== undefined && !groupsOf(state).has(given.name);
+    const needsReceipt = clusterIdentity !== undefined && !groupsOf(state).has(given.name);
     let lacksReceipt = false;
     if (needsReceipt) lacksReceipt = !(await connection.sendReceipt(state, servers, WRITE_MS));
 
@@ -135,14 +130,11 @@ function withRemedy(error: unknown, given: ShardGroup): unknown {
   return new UnavailableError(`${placeOf(given)} does not reply (${error.message}); ${advice}`);
 }
 
-/** Checks that the cluster has the key/value group, and that the group's log takes the commands for shards. */
+/** Checks that the cluster has the key/value group, and that the group serves. */
 async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Promise<void> {
   const { group: name = DEFAULT_GROUP } = given;
   await client.ready({ timeoutMs: STEP_MS });
-  const tooOld = (advice: string): Error =>
-    new VersionError(`${placeOf(given)} has cluster version 1, and shards need ${SINCE.shards}; ${advice}`);
 
-  let hasLeader = false;
   const isReady = await poll(clock, { intervalMs: POLL_MS, timeoutMs: STEP_MS }, async () => {
     const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
     const replicas = statuses.flatMap((status) => replicaOf(status, name) ?? []);
@@ -153,16 +145,13 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
       throw new InvalidArgumentError(`${what}; it has ${kvGroupNames.join(", ") || "none"}`);
     }
 
-    if (replicas.some(({ clusterVersion = 1 }) => supports(clusterVersion, "shards"))) return true;
-    const old = statuses.find(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "shards"));
-    if (old !== undefined) throw tooOld(`upgrade node ${old.id} and all others, and remove their maxClusterVersion`);
-    hasLeader = replicas.some(({ role }) => role === "leader");
-    return false;
+    if (replicas.some(({ clusterVersion }) => clusterVersion >= MIN_SERVING_VERSION)) return true;
+    const old = statuses.find(({ maxClusterVersion }) => maxClusterVersion < MIN_SERVING_VERSION);
+    if (old === undefined) return false;
+    const what = `${placeOf(given)} is held at cluster version ${old.maxClusterVersion}, and shards need ${MIN_SERVING_VERSION}`;
+    throw new VersionError(`${what}; upgrade node ${old.id} and all others, and remove their maxClusterVersion`);
   });
-
-  if (isReady) return;
-  if (!hasLeader) throw new UnavailableError("it has no leader");
-  throw tooOld("start all its nodes, so that it can raise its version");
+  if (!isReady) throw new UnavailableError("it has no leader");
 }
 
 /** Returns a node's replica of a group. A name like "constructor" must not match an inherited property. */
@@ -213,7 +202,7 @@ export async function copyUsers(client: KvClient, { own, theirs }: Users, clock:
 
   // A cluster also keeps tombstones: the names of its removed users. The commands above miss the tombstone of a user
   // who was added and removed while the cluster was away, or before it joined.
-  const syncTombstones = theirs.remembersRemoved ? alignRemoved(own.removed, theirs.removed) : null;
+  const syncTombstones = alignRemoved(own.removed, theirs.removed);
   if (syncTombstones !== null) commands.push(syncTombstones);
 
   const deadline = clock.now() + COPY_MS;

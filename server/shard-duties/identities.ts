@@ -3,16 +3,6 @@
 
 import type { CallOptions } from "../../runtime/index.js";
 import type { GroupReport, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
-import { supports } from "../../service/internal.js";
-import type { Group } from "../group/group.js";
-
-/**
- * Whether the map in this group may record identities. Release 0.2.0 does not update them. If it let a new cluster join
- * under a name that was used before, the map would keep the old identity, and clients would refuse the new cluster.
- */
-export function keepsIdentities({ service }: Group): boolean {
-  return supports(service.versions.cluster, "clusterIdentity");
-}
 
 /** Returns a shard that the map gives to the group with this name, and that the reporting group lacks. */
 export function missingShard(

@@ -7,7 +7,6 @@ import type { MoveEvent, ShardMapState } from "../../shards/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
-import { keepsIdentities } from "./identities.js";
 import type { StoreRoutes } from "../shards/store-routes.js";
 import { UserKeeper, type UserKeeperOptions } from "./user-keeper.js";
 
@@ -83,12 +82,7 @@ export class NodeMover {
     logger.info(fields, "the shard mover has started");
     signal.addEventListener("abort", () => logger.info(fields, "the shard mover has stopped"));
 
-    const addressKeeper = new AddressKeeper({
-      routes: routes(),
-      keepsIdentities: () => keepsIdentities(group),
-      clock,
-      logger,
-    });
+    const addressKeeper = new AddressKeeper({ routes: routes(), clock, logger });
 
     // The mover reports each step of a move.
     const onEvent = (event: MoveEvent): void => {

@@ -8,7 +8,6 @@ import { optionsForGroup } from "../client/options.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { KvClient } from "../connect.js";
 import type { UserTable } from "../users/users.js";
-import { keepsIdentities } from "./identities.js";
 import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
 import type { Admission, AdmitRequest } from "../protocol/shards.js";
@@ -56,7 +55,6 @@ export function admitOnNode(
     routes: parts.clients.routesOf(parts.group(mapGroup)),
     clock: parts.runtime.clock,
     connectTo: (other: ShardGroup) => clientOf(parts, other),
-    keepsIdentities: keepsIdentities(parts.group(mapGroup)),
     users: parts.users === null ? null : users,
     retiredKeys: parts.users?.retiredKeys ?? [],
     signal: parts.shutdown,

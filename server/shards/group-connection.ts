@@ -3,7 +3,7 @@
 // confirm that the map has them (../shard-duties/address-keeper.ts).
 
 import { Internal, withDeadline } from "../../runtime/index.js";
-import { StoppedError, supports } from "../../service/internal.js";
+import { StoppedError } from "../../service/internal.js";
 import { lostGroupAdvice, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
 import { Discovery } from "../client/discovery.js";
@@ -93,14 +93,11 @@ export class GroupConnection {
   }
 
   /**
-   * Returns the identity (the random id) of the connected cluster, if that identity will last. It may not last while
-   * the cluster version is so low that nodes can go back to a release without identities. The result is then undefined,
-   * as it is if no member replies.
+   * Returns the identity (the random id) of the connected cluster, or undefined if it has none or no member replies.
    */
-  async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
+  async fetchIdentity(timeoutMs: number): Promise<string | undefined> {
     const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
-    const { clusterIdentity, clusterVersion = 1 } = reply?.ok ? reply.status : {};
-    return supports(clusterVersion, "clusterIdentity") ? (clusterIdentity ?? undefined) : undefined;
+    return reply?.ok ? (reply.status.clusterIdentity ?? undefined) : undefined;
   }
 
   /**

@@ -19,8 +19,8 @@ export const DEFAULT_LIMIT = "the default";
 export interface OwnerStatus {
   readonly clusterVersion: number;
   readonly historyBytes: number;
-  /** Whether the store has nearly reached a default limit that follows the owner's heap. Release 0.6.0 omits it. */
-  readonly needsLargerHeap?: boolean;
+  /** Whether the store has nearly reached a default limit that follows the owner's heap. */
+  readonly needsLargerHeap: boolean;
 }
 
 /** A process opens a shared store with these settings. */

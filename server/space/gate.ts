@@ -9,8 +9,6 @@
 // For example, node 1 leads and node 3 is full. Puts go on, because nodes 1 and 2 are a majority. While node 2 is
 // freeing, puts wait, and after 5 s their clients are told to retry. If node 2 becomes full too, puts fail with
 // DISK_FULL. The gate passes deletes throughout.
-//
-// Older peers: release 0.2.0 ignores the reports, and counts as having room. Release 0.3.0 reads one in bytes as "ok".
 
 import { withTransferOptions } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";

@@ -10,7 +10,6 @@
 // waits for no confirmation. Only an operator deletes the others.
 
 import { ignoreExpected, type Clock, type Disk } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
 import { Directory, KEPT_PREFIX, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
@@ -153,9 +152,8 @@ export class KeptFiles {
   #isExpendable(file: KeptFile): boolean {
     const group = this.#options.replica?.group;
     if (group === undefined) return false;
-    // A rebuilt replica is a copy of another, so agreeing with that one proves nothing. The comparison that allows for
-    // this is the feature "independentWitnesses". Without it, no confirmation ever comes, so the old files must stay.
-    if (isOfRebuild(file)) return supports(group.service.versions.cluster, "independentWitnesses");
+    // A replica that does not serve yet takes part in no comparison that could confirm its rebuild.
+    if (isOfRebuild(file)) return group.service.isServing;
     return file.name.startsWith(KEPT_PREFIX.scrub);
   }
 

@@ -14,7 +14,6 @@
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
-import { supports } from "../../service/internal.js";
 import type { CredentialSettings } from "../config/credential-files.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { GroupClient } from "../group/client.js";
@@ -172,7 +171,7 @@ export class Rotation {
     const group = groups.get(USERS_GROUP);
     const record = this.#unstoredKeys();
     if (record === null || group === undefined) return "stored";
-    if (!group.service.isCurrent || !supports(group.service.versions.cluster, "userDetails")) return "pending";
+    if (!group.service.isCurrent) return "pending";
     await clients.clientOf(group).submit(retireKeys(record), { signal }).catch(ignoreExpected);
     return "pending";
   }

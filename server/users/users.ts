@@ -3,16 +3,15 @@
 // verifier: the public key with which nodes check its secret. After a change of secret, the `previous` one may stay
 // valid for a while, which is called the overlap.
 //
-// The store also remembers the names of removed users (tombstones). Those, the overlap, and the nodes' retired keys
-// (rotation.ts) all need cluster version 3, which is `SINCE.userDetails`.
+// The store also remembers the names of removed users (tombstones), and the nodes' retired keys (rotation.ts).
 
 import { decode, encode, formatTimeOfDay, InvariantError, isBytes, visibleJson } from "../../runtime/index.js";
-import { SINCE, type StateMachine } from "../../service/internal.js";
+import type { StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 import type { UserRecord } from "../protocol/admin.js";
 
 /**
- * The fields of a user that need cluster version 3. They change only together with the verifier. `nodesKey` is the
+ * The fields that describe a user's secret. They change only together with the verifier. `nodesKey` is the
  * public key by which the user recognizes the nodes.
  */
 type SecretDetails = Pick<UserRecord, "nodesKey" | "previous">;
@@ -52,8 +51,6 @@ const UserCommandAt = {
   record: 1,
   /** In `remove`. */
   isRemembered: 2,
-  /** In `set`, where it is the last field, and optional. */
-  details: 6,
 } as const;
 
 /** The users, and the names of the removed ones in the order of their removal. */
@@ -62,10 +59,7 @@ export interface UserTable {
   readonly removed: readonly string[];
 }
 
-/**
- * The query for a `UserTable`. Any other query returns just the users. A node of release 0.2.0 does so for this query
- * too.
- */
+/** The query for a `UserTable`. Any other query returns just the users. */
 export const TABLE_QUERY = "table";
 /** The usual query for just the users. */
 export const LIST_QUERY = null;
@@ -90,32 +84,12 @@ export function alignRemoved(own: readonly string[], theirs: readonly string[]):
   return toRemember.length + toForget.length === 0 ? null : [OpKind.alignRemoved, toRemember, toForget];
 }
 
-/** Returns the form of a removal that leaves the user's name behind (a tombstone), or null for other commands. */
-export function rememberedRemoval(command: UserCommand): UserCommand | null {
-  return command[0] === OpKind.remove ? [OpKind.remove, command[UserCommandAt.name], true] : null;
-}
-
 /**
- * Returns the cluster version that a command needs. Version 1 has only `set` without details, and `remove` without a
- * tombstone. All other commands need `SINCE.userDetails`.
+ * Returns a client's command as a node logs it. A removal then leaves the user's name behind (a tombstone). Only logs
+ * from below cluster version 3 have removals that do not.
  */
-export function versionOf(command: UserCommand): number {
-  if (command[0] === OpKind.set) {
-    const hasDetails = command.length > UserCommandAt.details;
-    return hasDetails ? SINCE.userDetails : 1;
-  }
-  const isPlainRemoval = command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined;
-  return isPlainRemoval ? 1 : SINCE.userDetails;
-}
-
-/** Returns a command for a cluster below version 3 with the same effect on logins, or null if there is none. */
-export function withoutDetails(command: UserCommand): UserCommand | null {
-  if (command[0] === OpKind.remove) return command;
-  if (command[0] !== OpKind.set) return null;
-
-  const [kind, name, role, read, write, verifier, details] = command;
-  const hasOverlap = details?.previous !== undefined;
-  return hasOverlap ? null : [kind, name, role, read, write, verifier];
+export function asLogged(command: UserCommand): UserCommand {
+  return command[0] === OpKind.remove ? [OpKind.remove, command[UserCommandAt.name], true] : command;
 }
 
 /** Whether two records give the same rights to the same secret. */
@@ -222,8 +196,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
     } else if (command[0] === OpKind.set) {
       if (before === undefined && this.#users.size >= MAX_USERS) return false;
       const [, , role, read, write, verifier, details] = command;
-      // A client of release 0.2.0 sends no details when it changes a user's prefixes. So a command without details
-      // keeps the user's present ones, unless it changes the secret.
+      // A command without details keeps the user's present ones, unless it changes the secret.
       const keepsSecret = before !== undefined && isSameVerifier(before.verifier, verifier);
       const keptDetails = keepsSecret ? { nodesKey: before.nodesKey, previous: before.previous } : {};
       const { nodesKey, previous } = details ?? keptDetails;
@@ -348,7 +321,7 @@ export function isUserCommand(command: unknown): boolean {
   const [kind, ...fields] = command as unknown[];
   if (kind === OpKind.retireKeys) return fields.length === 1 && isSealedRecord(fields[0]);
   if (kind === OpKind.alignRemoved) return fields.length === 2 && fields.every(areNames);
-  // A client never sends `isRemembered`. The node adds it after this check (`rememberedRemoval`).
+  // A client never sends `isRemembered`. The node adds it after this check (`asLogged`).
   if (kind === OpKind.remove) return fields.length === 1 && isUserName(fields[0]);
   if (kind !== OpKind.set) return false;
 

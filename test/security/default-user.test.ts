@@ -100,16 +100,6 @@ describe(
   },
 );
 
-test("below cluster version 3, a removal does not give a certificate default's rights", { tags: "slow" }, async () => {
-  const { run, as } = await startWithTls({ maxClusterVersion: 2 });
-  await run("kvraft user add default --all");
-  await run("kvraft user add web --read pay");
-  const { code, err } = await run("kvraft user remove web");
-  expect(code).toBe(2);
-  expect(await run(/run "(.*? --write=)/.exec(err)[1])).toMatchObject({ code: 0 });
-  await expect(as("web").clerk.get("payroll")).rejects.toMatchObject({ code: "NOT_PERMITTED" });
-});
-
 describe("a removal that succeeds holds in the whole store", () => {
   test(
     "so a shard group refuses to change users, also right after its restart",

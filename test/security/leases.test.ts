@@ -42,33 +42,29 @@ describe("a user without write access can store nothing", () => {
 });
 
 describe("a removed user's leases expire at their TTL, or at once if they have no keys", () => {
-  test.each([2, 3])("in cluster version %i", (maxClusterVersion) =>
-    withNodes(
-      async (net) => {
-        const { clock } = net.runtime;
-        await net.startAll();
-        const operator = net.connect();
-        const clerkOf = async (name: string) => net.connect({ secret: await operator.users.set(name, ALL) }).clerk;
-        const removed = await clerkOf("removed");
-        const demoted = await clerkOf("demoted");
-        const kept = await clerkOf("kept");
-        for (const clerk of [removed, demoted, kept, operator.clerk]) await clerk.lease({ ttlMs: CENTURY_MS });
-        await removed.put("short", "", { lease: await removed.lease({ ttlMs: 6000 }) });
-        await removed.put("long", "", { lease: await removed.lease({ ttlMs: CENTURY_MS }) });
-        await operator.users.set("demoted", { write: [] });
-        await operator.users.remove("removed");
-        await clock.sleep(1000);
-        const { id } = await net.leader();
-        expect(storeOn(net, id)).toMatchObject({ leases: 4, keys: 2 });
-        // The next leader has not seen the removal happen.
-        net.crash(id);
-        await operator.clerk.delete("long");
-        await clock.sleep(8000);
-        expect(storeOn(net, (await net.leader()).id)).toMatchObject({ leases: 2, keys: 0 });
-      },
-      { settings: { maxClusterVersion } },
-    ),
-  );
+  test("also under the next leader", () =>
+    withNodes(async (net) => {
+      const { clock } = net.runtime;
+      await net.startAll();
+      const operator = net.connect();
+      const clerkOf = async (name: string) => net.connect({ secret: await operator.users.set(name, ALL) }).clerk;
+      const removed = await clerkOf("removed");
+      const demoted = await clerkOf("demoted");
+      const kept = await clerkOf("kept");
+      for (const clerk of [removed, demoted, kept, operator.clerk]) await clerk.lease({ ttlMs: CENTURY_MS });
+      await removed.put("short", "", { lease: await removed.lease({ ttlMs: 6000 }) });
+      await removed.put("long", "", { lease: await removed.lease({ ttlMs: CENTURY_MS }) });
+      await operator.users.set("demoted", { write: [] });
+      await operator.users.remove("removed");
+      await clock.sleep(1000);
+      const { id } = await net.leader();
+      expect(storeOn(net, id)).toMatchObject({ leases: 4, keys: 2 });
+      // The next leader has not seen the removal happen.
+      net.crash(id);
+      await operator.clerk.delete("long");
+      await clock.sleep(8000);
+      expect(storeOn(net, (await net.leader()).id)).toMatchObject({ leases: 2, keys: 0 });
+    }));
 
   test("not while a paused transaction, which is then refused, has deleted their keys", () => {
     const writers = new Set(["removed"]);
@@ -96,7 +92,7 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
         await runtime.clock.sleep(2000);
         expect(server.status()).toMatchObject({ leases: 0 });
       },
-      { guard, maxClusterVersion: 2 },
+      { guard },
     );
   });
 

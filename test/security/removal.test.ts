@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { connect, type KvClient } from "../../server/index.js";
 import { SystemState } from "../../server/users/system-state.js";
-import { MAX_REMOVED, rememberedRemoval, removeUser, setUser } from "../../server/users/users.js";
+import { MAX_REMOVED, asLogged, removeUser, setUser } from "../../server/users/users.js";
 import { clientNamesOf, clientOf, namesAnyNode } from "../../transport/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
@@ -63,7 +63,7 @@ describe("a removed user's certificate gets nothing on either port, until the us
 test("a certificate's common name counts as a user's name, and one that names several users is refused", () => {
   const users = new SystemState();
   for (const name of ["web", "ann", "old"]) users.apply(userNamed(name));
-  users.apply(rememberedRemoval(removeUser("old"))!);
+  users.apply(asLogged(removeUser("old")));
   const cases = [
     ["web", ["web.example.com"], /^web$/],
     ["web", ["web", "default"], /^web$/],
@@ -139,7 +139,7 @@ describe("a removal is remembered in snapshots, backups and every cluster of a s
     const users = new SystemState();
     for (let i = 0; i <= MAX_REMOVED; i++) {
       users.apply(userNamed(`u${i}`));
-      users.apply(rememberedRemoval(removeUser(`u${i}`))!);
+      users.apply(asLogged(removeUser(`u${i}`)));
     }
     expect([users.isRemoved("u0"), users.isRemoved("u1"), users.removed.length]).toEqual([false, true, MAX_REMOVED]);
   });
@@ -149,7 +149,7 @@ test(
   "status and user list warn while default can read or write every key beside named users",
   { tags: "slow" },
   async () => {
-    const cluster = await EtcdNodes.start(1, { secret: SECRET, maxClusterVersion: 2 });
+    const cluster = await EtcdNodes.start(1, { secret: SECRET });
     const environment = { KVRAFT_NODES: `127.0.0.1:${cluster.nodes.addresses[0]!.port}`, KVRAFT_SECRET: SECRET.peer };
     const run = async (...args: string[]): Promise<string> => {
       const { code, out, err } = await kvraft(args, environment);
@@ -162,10 +162,8 @@ test(
     for (const name of ["web", "ann"]) await run("user", "add", name, "--read", "app/");
     expect(await warnings()).toEqual([true, true]);
 
-    // Release 0.2.0 must be able to read the log and the snapshots of cluster version 2, so nothing is remembered.
-    expect(await run("user", "remove", "ann")).toContain("kvraft user add ann --read= --write=");
-    expect((await cluster.node(1).userTable()).removed).toEqual([]);
-    await run("user", "add", "ann", "--read", "", "--write", "");
+    await run("user", "remove", "ann");
+    expect((await cluster.node(1).userTable()).removed).toEqual(["ann"]);
     await run("user", "add", "default", "--read", "public/", "--write-all");
     expect(await warnings()).toEqual([true, true]);
     await run("user", "add", "default", "--write", "");

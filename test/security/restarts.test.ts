@@ -86,9 +86,7 @@ describe("a node never authorizes a caller against an outdated list of users", (
 });
 
 describe("a waiting watch delivers nothing after its permission has ended", () => {
-  // In cluster version 1 a watch is a long poll of its own. In version 2 it uses a stream.
-  const cases = ENGINE_NAMES.flatMap((engine) => [1, 2].map((version) => [engine, version] as const));
-  test.each(cases)("%s, cluster version %i", (engine, maxClusterVersion) =>
+  test.each(ENGINE_NAMES)("%s", (engine) =>
     withNodes(
       async (cluster) => {
         const { owner, secret } = await withUser(cluster);
@@ -99,7 +97,7 @@ describe("a waiting watch delivers nothing after its permission has ended", () =
         await owner.clerk.put("payroll/boss", "newer secret");
         expect(await next).toMatchObject(DENIED);
       },
-      { settings: { engine, maxClusterVersion } },
+      { settings: { engine } },
     ),
   );
 });

@@ -142,29 +142,6 @@ describe("Users' secrets outlive changes of the nodes' secret, and are marked fo
       expect(await clerk.get("k")).toBe("restored");
     }));
 
-  test("below cluster version 3, users need the previous secret until the cluster can store its keys", () =>
-    withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const operator = cluster.connect();
-        const secret = await operator.users.set("web", RIGHTS);
-        const overlap = operator.users.set("web", { newSecret: true, overlapMs: 1000 });
-        await expect(overlap).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
-        const both = { secret: SECOND, previousSecret: cluster.secret };
-        for (const node of cluster.running) node.reload(both);
-        await cluster.runtime.clock.sleep(2000);
-        expect(previousSecrets(cluster)).toEqual(["needed", "needed", "needed"]);
-        expect(await outcomeWith(cluster, secret)).toBe("served");
-        for (const id of cluster.ids) cluster.crash(id);
-        for (const id of cluster.ids) await cluster.start(id, { ...both, maxClusterVersion: 3 });
-        await cluster.until(() => !previousSecrets(cluster).includes("needed"));
-        for (const node of cluster.running) node.reload({ secret: SECOND });
-        expect(await outcomeWith(cluster, secret)).toBe("served");
-        expect(await marked(cluster.connect({ secret: SECOND }))).toEqual(["web"]);
-      },
-      { settings: { maxClusterVersion: 2 } },
-    ));
-
   test("the keys of a retired secret open only under a later secret, in any spelling", () => {
     const old = "the first secret of the nodes";
     const record = new SigningKeys([SECOND, old], []).missingRecord()!;
@@ -300,7 +277,6 @@ describe("The log tells an operator what a change of credentials did", () => {
 test("user add warns if a new secret ends an overlap early", async () => {
   const [nodes, owner] = await start({});
   await owner.users.set("web", { read: [""] });
-  await expect.poll(async () => (await owner.users.read(5000)).remembersRemoved, { timeout: 10_000 }).toBe(true);
   const environment = { KVRAFT_NODES: `127.0.0.1:${nodes.addresses[0]!.port}`, KVRAFT_SECRET: SECRET };
   const renew = () => kvraft(["user", "add", "web", "--new-secret", "--overlap", "1h"], environment);
   expect(await renew()).toMatchObject({ code: 0, err: expect.not.stringContaining("oldest secret") });

@@ -128,19 +128,6 @@ describe("a node's port for etcd's API", () => {
     expect(await secured.post(1, "auth/status", {}, token)).toMatchObject({ enabled: true });
   });
 
-  test("says why it cannot serve at cluster version 1", async () => {
-    const warnings: string[] = [];
-    const ignore = (): void => {};
-    const warn = (_details: object, text: string): void => void warnings.push(text);
-    const logger = { debug: ignore, info: ignore, warn, error: ignore };
-    const cluster = await EtcdNodes.start(1, { maxClusterVersion: 1, logger });
-    expect(warnings).toContainEqual(expect.stringMatching(/etcdPort is set, but maxClusterVersion is 1/));
-    for (const path of ["kv/put", "kv/range"]) {
-      expect((await cluster.post(1, path, put("k")))["message"]).toMatch(/cluster version 2/);
-    }
-    expect(cluster.node(1).status().groups["kv"]!.store!.revision).toBe(0);
-  });
-
   test("refuses calls beyond its bound until earlier ones have ended", async () => {
     const { wait } = bounded({ wait: (promise: Promise<unknown>, _call: unknown) => promise }, 2);
     const calls = [wait(Promise.resolve(), callOf()), wait(Promise.reject(new Error("failed")), callOf())];

@@ -84,15 +84,15 @@ test("a cluster's directory, a node's own, and that of a store that does not sha
   expect((await on(dataDir, "get a")).err).toContain("pass shared: true");
 });
 
-test("a command keeps the store's engine, limits and cluster version", async () => {
+test("a command keeps the store's engine and limits", async () => {
   const dataDir = scratch();
-  const options = { engine: "paxos", maxKeys: 2, maxClusterVersion: 1 };
+  const options = { engine: "paxos", maxKeys: 2 };
   const kv = await share(dataDir, options);
   await kv.put("a", "1");
   await kv.close();
   expect((await on(dataDir, "put b 1")).code).toBe(0);
   expect((await on(dataDir, "put c 1 --json")).out).toContain("STORE_FULL");
-  await expect((await share(dataDir, options)).touch("a", 1000)).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
+  expect(await (await share(dataDir, options)).get("b")).toBe("1");
 });
 
 test("a full store grants locks to a command and to an application, and keeps its limit", async () => {

@@ -411,15 +411,13 @@ describe("trouble", () => {
 
   test("a process whose heap is too small leaves the takeover to another, and fails if there is none", async () => {
     const dataDir = scratch();
-    const fill = `for (let i = 0; i < 100; i++) await Promise.all(Array.from({ length: 1000 }, (_, j) =>
-      kv.put(\`\${i}/\${j}\`.padEnd(400, "k"), "v".repeat(20)))); stay()`;
-    const owner = await sharer(dataDir, fill, { store: { maxClusterVersion: 1 } });
+    // Keys of more than 512 bytes are held on the heap.
+    const fill = `for (let i = 0; i < 70; i++) await Promise.all(Array.from({ length: 1000 }, (_, j) =>
+      kv.put(\`\${i}/\${j}\`.padEnd(600, "k"), "v".repeat(20)))); stay()`;
+    const owner = await sharer(dataDir, fill);
     const report =
       'process.stdin.on("data", () => kv.increment("n").then(console.log, ({ code }) => console.log(code)))';
-    const small = await sharer(dataDir, report, {
-      flags: ["--max-old-space-size=25"],
-      store: { maxClusterVersion: 1 },
-    });
+    const small = await sharer(dataDir, report, { flags: ["--max-old-space-size=25"] });
     const ask = () => (small.child.stdin.write("\n"), small.nextLine());
     await owner.kill();
     expect(await ask()).toBe("HEAP_TOO_SMALL");

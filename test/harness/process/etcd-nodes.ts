@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type { KvNode, NodeOptions } from "../../../server/index.js";
+import { MIN_SERVING_VERSION } from "../../../service/internal.js";
 import { freePorts, TestNodes } from "./nodes.js";
 
 /** `TestNodes` that serve etcd's API on loopback. A node keeps its etcd port when it restarts. */
@@ -19,14 +20,13 @@ export class EtcdNodes {
     return new EtcdNodes(await TestNodes.prepare(count, common), await freePorts(count));
   }
 
-  /** Resolves once every node knows the leader and has reached the cluster version that the API needs. */
+  /** Resolves once every node knows the leader and has reached a cluster version at which it serves. */
   static async start(count: number, common: Partial<NodeOptions> = {}): Promise<EtcdNodes> {
     const cluster = await EtcdNodes.prepare(count, common);
     await Promise.all(cluster.nodes.addresses.map(({ id }) => cluster.start(id)));
     const group = cluster.node(1).status().etcd!.group;
     await cluster.leader(group);
-    const version = Math.min(common.maxClusterVersion ?? 2, 2);
-    const isBehind = (node: KvNode): boolean => node.status().groups[group]!.clusterVersion! < version;
+    const isBehind = (node: KvNode): boolean => node.status().groups[group]!.clusterVersion < MIN_SERVING_VERSION;
     while (cluster.nodes.all.some(isBehind)) await sleep(10);
     return cluster;
   }

@@ -23,18 +23,6 @@ export const outdatedViewMutants: readonly Mutant[] = [
     scripts: ["test/server/simulated/identity/strangers.test.ts"],
   },
   {
-    name: "lagging-node-refuses-a-user",
-    bug: "a node refuses a change of a user for a cluster version that it has not caught up with",
-    edits: [
-      [
-        "server/node.ts",
-        "if (service.versions.cluster < versionOf(newerForm ?? requested))",
-        "if (newerForm !== null && service.versions.cluster < versionOf(newerForm))",
-      ],
-    ],
-    scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
-  },
-  {
     name: "leaving-follower-hides-its-clients",
     bug: "a follower reports its reconnecting clients only once it knows that it is leaving",
     edits: [
@@ -57,19 +45,21 @@ export const outdatedViewMutants: readonly Mutant[] = [
   {
     name: "silent-peer-displaces-a-founder",
     bug: "a replaced founder reports lost data if a peer goes silent between two calls",
-    edits: [["server/membership/joining.ts", "return !hasFixedMembers;", "return hasFixedMembers;"]],
+    edits: [
+      ["server/membership/joining.ts", 'standing === "string") return true;', 'standing === "string") return false;'],
+    ],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {
     name: "half-confirmed-founder-waits",
-    bug: "a wiped founder asks to be replaced, although the leader takes it for the member already",
-    edits: [["server/membership/joining.ts", "isKnown && silent === 0", "isKnown && silent < 0"]],
+    bug: "a wiped founder is never replaced, because the leader takes it for the member already",
+    edits: [["server/membership/member-change.ts", "target.generation === 0;", "target.generation < 0;"]],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {
     name: "former-cluster-believed",
     bug: "a founder on a reused machine believes any cluster that calls it",
-    edits: [["server/peers/reports.ts", "callsAt === undefined ||", "callsAt !== undefined ||"]],
+    edits: [["server/peers/reports.ts", "callsAt === addressText(address)", "callsAt !== undefined"]],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {

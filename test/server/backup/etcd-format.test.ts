@@ -3,9 +3,7 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { onlineBackup } from "../../../server/backup/online.js";
 import { realRuntime } from "../../../runtime/index.js";
-import { collect } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
 
@@ -43,16 +41,4 @@ test("a backup from a directory has the history that no client has compacted, be
   const file = join(scratch(), "kv.db");
   await kvraft(["backup", file, "--format", "etcd", "--from-dir", join(nodes.dataDir, "node-1")]);
   expect(readFileSync(file).includes("the first value")).toBe(true);
-});
-
-test("a leader that ignores the format is refused, and its capture is released", async () => {
-  const replies = {
-    "Backup.Plan": { groups: [{ name: "kv", kind: "kv", bytes: 0 }] },
-    "Backup.Open": { index: 1, term: 1 },
-  };
-  const calls: string[] = [];
-  const call = async (_id: number, method: string) => (calls.push(method), { ok: true, value: replies[method] });
-  const route = { runtime: realRuntime(), ids: () => [1], call, fatalError: () => null };
-  await expect(collect(onlineBackup(route, { format: "etcd" }))).rejects.toMatchObject({ code: "BACKUP_UNSUPPORTED" });
-  expect(calls).toEqual(["Backup.Plan", "Backup.Open", "Backup.Close"]);
 });

@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 
-import { RemoteError } from "../../../labrpc/internal.js";
 import { readBackup } from "../../../server/backup/format.js";
 import { onlineBackup, type BackupRoute } from "../../../server/backup/online.js";
 import { EVICTABLE_MS, IDLE_MS, MAX_CAPTURES } from "../../../server/backup/sender.js";
@@ -271,35 +270,20 @@ test(
 );
 
 test(
-  "a bit that flips on the way ends the backup, also if the node sends no checksum, as release 0.2.0",
+  "a bit that flips on the way ends the backup",
   story(async (cluster) => {
-    for (const isOld of [false, true]) {
-      const flipping = (flipped: number) => {
-        let pieces = 0;
-        return routeOf(cluster, async (_, call) => {
-          const reply = await call();
-          if (!reply?.value?.bytes) return reply;
-          const { bytes, isLast, crc } = reply.value;
-          const sent = ++pieces === flipped ? bytes.with(100, bytes[100] ^ 1) : bytes;
-          return { ok: true, value: { bytes: sent, isLast, ...(!isOld && { crc }) } };
-        });
-      };
-      expect(await contentsOf(onlineBackup(flipping(0)))).toEqual(DATA);
-      await expect(collect(onlineBackup(flipping(3)))).rejects.toThrow(
-        /has arrived from node \d with a wrong checksum/,
-      );
-    }
-  }),
-);
-
-test(
-  "a leader of a release without backups is named",
-  story(async (cluster, _, leader) => {
-    for (const old of [[leader], cluster.ids]) {
-      const refuse = () => Promise.reject(new RemoteError("UNKNOWN_SERVICE", "no such service"));
-      const route = routeOf(cluster, (id, call) => (old.includes(id) ? refuse() : call()));
-      await expect(collect(onlineBackup(route))).rejects.toMatchObject({ code: "BACKUP_UNSUPPORTED" });
-    }
+    const flipping = (flipped: number) => {
+      let pieces = 0;
+      return routeOf(cluster, async (_, call) => {
+        const reply = await call();
+        if (!reply?.value?.bytes) return reply;
+        const { bytes, isLast, crc } = reply.value;
+        const sent = ++pieces === flipped ? bytes.with(100, bytes[100] ^ 1) : bytes;
+        return { ok: true, value: { bytes: sent, isLast, crc } };
+      });
+    };
+    expect(await contentsOf(onlineBackup(flipping(0)))).toEqual(DATA);
+    await expect(collect(onlineBackup(flipping(3)))).rejects.toThrow(/has arrived from node \d with a wrong checksum/);
   }),
 );
 

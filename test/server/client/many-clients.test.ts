@@ -18,7 +18,7 @@ const ADDRESS = { host: "c0", port: 7000 };
 /** Starts a server that lists the members and believes that it has this many clients. */
 async function serve(runtime: SimRuntime, clients: number, options: Partial<ListenOptions> = {}) {
   const cluster = startCluster(runtime, { servers: 1, run: () => {} });
-  const list = { generation: 0, members: [] };
+  const list = { generation: 0, members: [], cluster: { identity: null, instanceId: null, hasLeader: false } };
   const listeners = new Set<() => void>();
   const onMembership = (listener: () => void) => {
     listeners.add(listener);
@@ -77,7 +77,7 @@ test.each([
   }),
 );
 
-test("a poll as release 0.3.0 sends it is answered within its RPC timeout", () =>
+test("a client's first poll is answered within its RPC timeout", () =>
   simulate({ seed: SEED }, async (runtime) => {
     const { client, list } = await serve(runtime, 10_000);
     const end = connectTo({ ...client, ...ADDRESS, as: "client" });

@@ -31,7 +31,6 @@ test("a data directory records which node it belongs to", async () => {
     myid: 1,
     dataDir,
     electionTimeout: 50,
-    maxClusterVersion: 1,
   };
   await (await startNode(one)).close();
   const refused = (options: typeof one & { clusterId?: string }, message: RegExp): Promise<void> =>
@@ -40,7 +39,10 @@ test("a data directory records which node it belongs to", async () => {
       message: expect.stringMatching(message) as string,
     });
   await refused({ ...one, clusterId: "other" }, /belongs to cluster "kvraft", but the configuration says "other"/);
-  // At cluster version 1 the members cannot change.
+  // The members of a directory at cluster version 1 have never changed. Such a file has no checksum.
+  const file = join(dataDir, "node-1", "node.json");
+  const { checksum: _, ...stored } = JSON.parse(readFileSync(file, "utf8"));
+  writeFileSync(file, JSON.stringify({ ...stored, clusterVersion: 1 }));
   const two = [
     { id: 1, host: "127.0.0.1", port: 1 },
     { id: 2, host: "127.0.0.1", port: 2 },
@@ -188,8 +190,6 @@ async function seek(
       identity,
       myid: 1,
       peers: neighbours.map((it, i) => other(it, i + 2)),
-      statusOf: async () => null,
-      transfer: async () => null,
       clock,
       logger: silentLogger,
       signal: new AbortController().signal,

@@ -12,13 +12,16 @@ const sampledIn = (text) => gaugesIn(text).filter((name) => new RegExp(`^${name}
 
 /** The gauges that the status of every node answers. A new gauge belongs here only if it can never be unknown. */
 const ALWAYS_KNOWN = [
+  "kvraft_cluster_version",
   "kvraft_ready",
   "kvraft_lone_founder",
+  "kvraft_disk_reserve_bytes",
   "kvraft_disk_full",
   "kvraft_slow_disk_seconds",
   "kvraft_files_gone",
   "kvraft_split_by_restore",
   "kvraft_awaits_repair",
+  "kvraft_node_damage_found",
   "kvraft_uptime_seconds",
   "kvraft_memory_resident_bytes",
   "kvraft_memory_heap_bytes",
@@ -33,7 +36,7 @@ test("no gauge has a sample before its figure is known, or keeps one afterwards"
     async (cluster) => {
       await cluster.startAll();
       const known = { ...(await cluster.leader()).status(), freeDiskBytes: 0, reserveBytes: 0 };
-      const { clusterVersion: _version, damageFound: _damage, reserveBytes: _reserve, etcd: _etcd, ...rest } = known;
+      const { etcd: _etcd, ...rest } = known;
       const unknown = { ...rest, freeDiskBytes: null, groups: {}, peers: [] };
       let status = unknown;
       const metrics = new NodeMetrics(() => status, undefined, undefined, "kv");

@@ -10,6 +10,7 @@ import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { socketlessEtcd } from "../../harness/sim/etcd-ports.js";
 import { put, range } from "../../harness/sim/etcd-requests.js";
 import { callOf } from "../../harness/sim/etcd-story.js";
+import { runNextRelease } from "../../harness/sim/next-release.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 
@@ -101,22 +102,20 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     }),
   );
 
-  test.each([
-    [2, [1, 2, 3]],
-    [2, [1]],
-    [CLUSTER_VERSION - 1, [1, 2, 3]],
-    [CLUSTER_VERSION - 1, [1]],
-  ])("a cluster that began at version %i with the nodes %j keeps its id in an upgrade", (maxClusterVersion, ids) =>
-    story(async ({ net, pool, start, startAll, idsOn }) => {
-      await startAll(ids, { maxClusterVersion });
-      for (const id of ids) {
+  test.each([[[1, 2, 3]], [[1]]])(
+    "a cluster that began under a hold with the nodes %j keeps its id in an upgrade",
+    (ids) =>
+      story(async ({ net, pool, start, startAll, idsOn }) => {
+        runNextRelease();
+        await startAll(ids, { maxClusterVersion: CLUSTER_VERSION });
+        for (const id of ids) {
+          expect(await idsOn(...ids)).toEqual([ID_BY_NAME]);
+          net.crash(id);
+          await start(id, { nodes: pool.nodes(...ids) });
+        }
+        await pool.named(...ids);
         expect(await idsOn(...ids)).toEqual([ID_BY_NAME]);
-        net.crash(id);
-        await start(id, { nodes: pool.nodes(...ids) });
-      }
-      await pool.named(...ids);
-      expect(await idsOn(...ids)).toEqual([ID_BY_NAME]);
-    })(),
+      })(),
   );
 
   test(

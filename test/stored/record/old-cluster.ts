@@ -45,9 +45,12 @@ export class OldCluster {
     const cluster = new OldCluster(library, await addresses(count), settings);
     await Promise.all(cluster.#founders.map((address) => cluster.add(address, {}, objectsOf())));
     const version = settings.maxClusterVersion ?? Math.max(1, release.clusterVersion);
-    await cluster.#until(`has a leader and cluster version ${version}`, ({ leader, clusterVersion = 1 }) => {
-      return leader !== null && clusterVersion === version;
-    });
+    await cluster.#until(
+      `has a leader and cluster version ${version}`,
+      ({ leader, clusterVersion = 1 }: { leader: number | null; clusterVersion?: number }) => {
+        return leader !== null && clusterVersion === version;
+      },
+    );
     return cluster;
   }
 

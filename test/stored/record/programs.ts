@@ -102,7 +102,9 @@ export async function recordCallbacks({ library, release }: Writer, engine: Engi
   });
   const groupsOf = ({ node }: (typeof running)[number]) => Object.values(node.status().groups);
   await until(WAIT_MS, "the groups have the release's cluster version", () =>
-    running.flatMap(groupsOf).every(({ clusterVersion = 1 }) => clusterVersion >= release.clusterVersion),
+    running
+      .flatMap(groupsOf)
+      .every(({ clusterVersion = 1 }: { clusterVersion?: number }) => clusterVersion >= release.clusterVersion),
   );
 
   for (const group of [1, 2]) {

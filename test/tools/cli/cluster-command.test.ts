@@ -145,7 +145,7 @@ test("the settings that were added to a node's file stay, unless the command dep
 
   const file = join(dataDir, "g2", "node-1.json");
   const read = () => JSON.parse(readFileSync(file, "utf8"));
-  const added = { closeTimeout: "9s", logLevel: "debug", maxClusterVersion: 5, bind: { host: "127.0.0.1" } };
+  const added = { closeTimeout: "9s", logLevel: "debug", maxClusterVersion: 6, bind: { host: "127.0.0.1" } };
   addSettings(file, added);
   await prepare();
   expect(read()).toMatchObject(added);

@@ -1,6 +1,5 @@
 // The table of nodes in `kvraft status`.
 
-import { UNREPORTED_RELEASE } from "../../../server/config/release.js";
 import { USERS_GROUP } from "../../../server/config/settings.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
 import { fullness, type GroupStatus, type NodeStatus, type Sample } from "../../../server/protocol/status.js";
@@ -17,17 +16,17 @@ const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, n
   ["snapshot", ({ snapshotIndex: to, snapshotBytes }) => (to === 0 ? "none" : `${to}, ${bytes(snapshotBytes)}`)],
   ["disk", ({ disk }) => (disk === null ? "memory" : diskText(disk))],
   ["queue", ({ disk }, { queuedBytes }) => `${bytes(queuedBytes)}, ${disk?.waitingWrites ?? 0} writes`],
-  ["release", (_, { release = UNREPORTED_RELEASE }) => release],
-  ["version", ({ clusterVersion = 1 }) => String(clusterVersion)],
+  ["release", (_, { release }) => release],
+  ["version", ({ clusterVersion }) => String(clusterVersion)],
   ["keys", ({ store }) => (store === null ? "-" : count(store.keys))],
   ["full", ({ store }) => (store === null ? "-" : percent(fullness(store)))],
-  ["free disk", (_, { freeDiskBytes = null }) => (freeDiskBytes === null ? "-" : bytes(freeDiskBytes))],
+  ["free disk", (_, { freeDiskBytes }) => (freeDiskBytes === null ? "-" : bytes(freeDiskBytes))],
   ["history", ({ store }) => (store === null ? "-" : bytes(store.historyBytes))],
 ];
 
-function roleOf({ failure, members, membersInEffect = members, role }: GroupStatus, { id }: NodeStatus): string {
+function roleOf({ failure, membersInEffect, role }: GroupStatus, { id }: NodeStatus): string {
   if (failure !== null) return "failed";
-  return membersInEffect?.members.some((member) => member.id === id && !member.isVoter) ? "learner" : role;
+  return membersInEffect.members.some((member) => member.id === id && !member.isVoter) ? "learner" : role;
 }
 
 const rangeOf = (first: number, last: number): string => (last < first ? "empty" : `${first}-${last}`);

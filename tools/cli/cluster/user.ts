@@ -16,14 +16,12 @@ import {
   oneOf,
   setting,
   boolean,
-  shell,
   visible,
   visibleJson,
   type Resolved,
   type Setting,
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
-import { hasDefaultRights } from "../../../server/client/default-user.js";
 import { isDefaultOpen, OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
 import { DEFAULT_USER, parseUserSecret, verifierOf } from "../../../transport/index.js";
 import { readFlags, warn, type Texts } from "../command.js";
@@ -246,24 +244,8 @@ function warnOfLostRights(before: ListedUser, change: UserSettings, outside: Out
   }
 }
 
-async function remove(
-  { client, limits }: ClientContext,
-  name: string,
-  _texts: Texts,
-  outside: Outside,
-): Promise<CommandResult> {
-  // Read the users first, because an operator that removes itself can ask nothing afterwards.
-  const { users, remembersRemoved } = await client.users.read(limits.timeoutMs);
+async function remove({ client, limits }: ClientContext, name: string): Promise<CommandResult> {
   await client.users.remove(name, limits);
-
-  // A cluster remembers removed users only from version 3 of its protocol on. Before that, it treats their certificates
-  // like those of any unknown name, as the user "default". If a certificate alone admits a caller, `remove` has
-  // refused. So this concerns only callers that also have the clients' secret.
-  if (!remembersRemoved && name !== DEFAULT_USER && hasDefaultRights(users)) {
-    const what = `below cluster version 3, a caller with the clients' secret and a certificate that names ${name} now has the rights of user default`;
-    const command = shell`kvraft user add ${name} --read= --write=`;
-    warn(outside, `${what}; if there is one, run "${command}"`);
-  }
   return { json: { name, removed: true }, text: `user ${name} is removed` };
 }
 

@@ -19,16 +19,15 @@ import {
   visible,
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
-import { supports } from "../../../service/features.js";
 import { writeBackupFile, writeBackupOut } from "../backup/files.js";
-import { addCommand, readFlags, warn, type CommandSpec } from "../command.js";
+import { addCommand, readFlags, type CommandSpec } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { reportAs } from "../options.js";
 import { isOfDirectory, storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { isClosedPipe } from "../output.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import type { ProgressBar } from "../progress.js";
-import { isUnknownRequest, readableParts, withProgress } from "../survey/reading.js";
+import { readableParts, withProgress } from "../survey/reading.js";
 import { checkArguments } from "../value.js";
 import { batchesOf } from "./batches.js";
 import { endLine, headerLine, recordLine } from "./format.js";
@@ -39,7 +38,6 @@ const exportFlags = {
   leased: setting(boolean, false, "", "also export the keys of leases, each with the time that its lease has left"),
 };
 
-const FULL_TTLS = "cluster version 2 does not tell the time left, so each key has its full TTL from now";
 const OUTRUN =
   "export: the store changed faster than it was read, so the export is incomplete; try again with fewer writers, or a larger maxHistoryBytes";
 
@@ -76,7 +74,6 @@ export function exportCommand(program: Command, outside: Outside): void {
       );
       if (!(await isCompleted(writing))) return Exit.ok;
       const { summary } = exporter;
-      if (summary.hasFullTtls) warn(outside, FULL_TTLS);
       const text = texts["json"] ? JSON.stringify({ file, readable, ...summary }) : describe(summary, file);
       (file === "-" ? outside.err : outside.out)(visible(`${text}\n`));
       return Exit.ok;
@@ -105,8 +102,6 @@ interface Summary {
   /** The numbers of keys that were left out. */
   lockKeys: number;
   leasedKeys: number;
-  /** Whether the cluster version is too low to tell how much of a TTL is left. */
-  hasFullTtls: boolean;
 }
 
 /** A key with the time of day at which it expires, if it does. */
@@ -115,7 +110,7 @@ interface DatedEntry extends Pick<Entry, "key" | "value" | "lease" | "ttlMs" | "
 }
 
 class Exporter {
-  readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0, hasFullTtls: false };
+  readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0 };
   readonly #context: StoreContext;
   readonly #includesLeased: boolean;
   readonly #now: () => number;
@@ -133,19 +128,20 @@ class Exporter {
       summary.bytes += chunk.length;
       return chunk;
     };
-    const withTtl = await this.#listsTtls(prefixes[0] as string, signal);
-    yield encoded(headerLine());
-    for await (const batch of batchesOf(this.#scan(prefixes, { withTtl, signal }))) {
+    // The header goes out with the first keys, so that nothing is written if the store refuses the scan.
+    let header = headerLine();
+    for await (const batch of batchesOf(this.#scan(prefixes, { withTtl: true, signal }))) {
       // A list gives no full TTL for a key whose TTL has ended or was replaced after the list's revision.
       const isTtlKnown = ({ remainingMs, ttlMs }: DatedEntry): boolean =>
-        withTtl && (remainingMs === undefined || ttlMs !== undefined);
+        remainingMs === undefined || ttlMs !== undefined;
       const lines = batch.map(async (entry) =>
         this.#line(isTtlKnown(entry) ? entry : await this.#withPresentTtl(entry, signal)),
       );
-      yield encoded((await Promise.all(lines)).join(""));
+      yield encoded(header + (await Promise.all(lines)).join(""));
+      header = "";
       bar?.update(null, `${count(summary.keys)} keys, ${bytes(summary.bytes)}`);
     }
-    yield encoded(endLine(summary.keys));
+    yield encoded(header + endLine(summary.keys));
   }
 
   /**
@@ -173,29 +169,9 @@ class Exporter {
     }
   }
 
-  /** Whether a list tells which keys expire. In cluster version 2, only a read of each key does. */
-  async #listsTtls(prefix: string, signal: AbortSignal): Promise<boolean> {
-    const { client, limits } = this.#context;
-    try {
-      const probe = client.clerk.scan(prefix, { ...limits, signal, limit: 1, keysOnly: true, withTtl: true });
-      await probe[Symbol.asyncIterator]().next();
-      return true;
-    } catch (error) {
-      if (!isUnknownRequest(error) && (error as KvraftError).code !== "VERSION_TOO_LOW") throw error;
-    }
-    const statuses = isOfDirectory(client)
-      ? [await client.ownerStatus(limits)]
-      : (await client.status(limits)).flatMap(({ status }) => status ?? []);
-    if (statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "streams"))) return false;
-    throw new KvraftError(
-      "VERSION_TOO_LOW",
-      "export: cluster version 1 does not tell which keys expire; finish the upgrade",
-    );
-  }
-
   /** Call this as soon as the entry is read, because its time left runs down. */
   #dated<T extends Partial<Entry>>(entry: T): T & Pick<DatedEntry, "expiresAtMs"> {
-    const { ttlMs, remainingMs = ttlMs } = entry;
+    const { remainingMs } = entry;
     return remainingMs === undefined ? entry : { ...entry, expiresAtMs: this.#now() + Math.ceil(remainingMs) };
   }
 
@@ -218,7 +194,6 @@ class Exporter {
         summary.leasedKeys++;
         return "";
       }
-      summary.hasFullTtls ||= entry.remainingMs === undefined;
     }
     summary.keys++;
     return recordLine(entry);

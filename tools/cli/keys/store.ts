@@ -4,7 +4,7 @@
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
-import { countKeys, VersionError, type Value } from "../../../kvraft/internal.js";
+import { countKeys, type Value } from "../../../kvraft/internal.js";
 import {
   boolean,
   counted,
@@ -172,11 +172,6 @@ async function timeLeft({ client, limits }: StoreContext, [key = ""]: readonly s
   const found = await client.clerk.entry(key, limits).catch(reportAs("ttl"));
   if (found === null) return { json: { key, exists: false }, text: `no key ${visibleJson(key)}`, isNo: true };
   const { remainingMs = null, ttlMs = null, lease } = found;
-  if (ttlMs !== null && remainingMs === null) {
-    throw new VersionError(
-      `${visibleJson(key)} has a TTL of ${ttlMs} ms, but its time left needs cluster version 3; see "kvraft status"`,
-    );
-  }
   return { json: { key, exists: true, remainingMs, ttlMs, lease: lease?.id ?? null }, text: timeLeftOf(found) };
 }
 

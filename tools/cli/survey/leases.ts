@@ -4,7 +4,7 @@ import type { Command } from "commander";
 
 import type { Int64 } from "../../../kvraft/internal.js";
 import type { SharedLeaseRow } from "../../../kvraft/survey.js";
-import { integer, InvalidArgumentError, KvraftError, setting, visibleJson } from "../../../runtime/index.js";
+import { integer, InvalidArgumentError, setting, visibleJson } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { readFlags, type Texts } from "../command.js";
 import type { CommandResult } from "../options.js";
@@ -13,7 +13,7 @@ import type { Outside } from "../outside.js";
 import { table } from "../table.js";
 import { checkArguments } from "../value.js";
 import { durationCell, nameCell } from "./cells.js";
-import { isUnknownRequest, readableParts, surveyorOf } from "./reading.js";
+import { readableParts, surveyorOf } from "./reading.js";
 
 const leasesFlags = { limit: setting(integer(1), 1000, "<n>", "maximum number of leases to print") };
 
@@ -82,13 +82,7 @@ async function list(context: StoreContext, prefix: string, limit: number, outsid
     ...readable.map((part) => surveyor.leases(part)),
     ...(prefix === "" ? readable.slice(0, 1).map((part) => surveyor.emptyLeases(part)) : []),
   ];
-  const { leases, more } = await collect(walks, limit).catch((error: unknown) => {
-    if (!isUnknownRequest(error)) throw error;
-    throw new KvraftError(
-      "VERSION_TOO_LOW",
-      "leases: the leader's release cannot list them; upgrade the nodes to 0.3.0",
-    );
-  });
+  const { leases, more } = await collect(walks, limit);
   const rows = leases.map(({ id, owner, ttlMs, remainingMs, keys, firstKey }) => [
     id,
     owner === "" ? "(nodes' credentials)" : nameCell(owner ?? "-"),

@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { claimOf } from "../../../kvraft/client/locks/claims.js";
 import { isInQueue, JOBS, LOCKS } from "../../../kvraft/commands.js";
 import type { Entry } from "../../../kvraft/internal.js";
-import { integer, realRuntime, setting, timeOfDay, type KvraftError } from "../../../runtime/index.js";
+import { integer, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
 import { fieldOf } from "../keys/cells.js";
 import { reportAs, type CommandResult } from "../options.js";
@@ -21,7 +21,7 @@ const locksFlags = { limit: setting(integer(1), 1000, "<n>", "maximum number of 
 
 const FOOTER = `
 The list includes semaphores, elections and jobs. "age" is the time since the holder asked for the lock, by its clock and this
-machine's. A holder of release 0.2.0, or an etcd client, has no host, process or age.
+machine's. A holder that is an etcd client has no host, process or age.
 `;
 
 /** One wait queue. It keeps only as many of its oldest keys as may hold the lock. */
@@ -103,13 +103,7 @@ async function readQueues(
       if (!isBelowAny(key, queues)) break;
     }
   };
-  let denials = 0;
-  for (const prefix of prefixes) {
-    // Release 0.2.0 does not tell a user beforehand that it may read only the locks, or only the jobs.
-    await read(prefix).catch((error: unknown) => {
-      if ((error as KvraftError).code !== "NOT_PERMITTED" || ++denials === prefixes.length) throw error;
-    });
-  }
+  for (const prefix of prefixes) await read(prefix);
   return { queues, more };
 }
 

@@ -10,34 +10,22 @@ import {
   type Entry,
   type ListOptions,
 } from "../../../kvraft/internal.js";
-import { RemoteError } from "../../../labrpc/internal.js";
 import { warn } from "../command.js";
 import { isOfDirectory, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 
-/** Whether a node has refused a request as unknown, as release 0.2.0 does with the queries of a `Surveyor`. */
-export const isUnknownRequest = (error: unknown): boolean =>
-  error instanceof RemoteError && (error.code === "HANDLER_FAILED" || error.code === "UNKNOWN_METHOD");
-
 export function surveyorOf({ client, limits }: StoreContext): Surveyor {
   return new Surveyor((facadeOf(client.clerk) as ClerkFacade).plain.client, limits);
 }
 
-/**
- * Returns the disjoint parts of the `wanted` prefixes that the caller may read, and warns if that is not all. Release
- * 0.2.0 does not tell a caller its rights, so it gets the wanted prefixes, and may refuse them.
- */
+/** Returns the disjoint parts of the `wanted` prefixes that the caller may read, and warns if that is not all. */
 export async function readableParts(
   { client, limits }: StoreContext,
   wanted: readonly string[],
   outside: Outside,
 ): Promise<string[]> {
-  const reading = isOfDirectory(client) ? Promise.resolve([""]) : client.users.readable(limits.timeoutMs);
-  const rights = await reading.catch((error: unknown) => {
-    if (isUnknownRequest(error)) return [""];
-    throw error;
-  });
+  const rights = isOfDirectory(client) ? [""] : await client.users.readable(limits.timeoutMs);
   const overlaps = wanted.flatMap((prefix) =>
     rights.flatMap((right) => (prefix.startsWith(right) ? prefix : right.startsWith(prefix) ? right : [])),
   );

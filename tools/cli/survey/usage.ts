@@ -3,11 +3,9 @@
 
 import type { Command } from "commander";
 
-import { ITEM_BYTES, toByteString } from "../../../kvraft/internal.js";
-import type { SizeRow } from "../../../kvraft/survey.js";
 import { integer, realRuntime, setting, visibleJson } from "../../../runtime/index.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
-import { readFlags, warn, type Texts } from "../command.js";
+import { readFlags, type Texts } from "../command.js";
 import { reportAs, type CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
@@ -15,7 +13,7 @@ import { table } from "../table.js";
 import { checkArguments } from "../value.js";
 import { nameCell } from "./cells.js";
 import { historyLines, historyUsage } from "./history.js";
-import { isUnknownRequest, readableParts, resumingScan, surveyorOf, withProgress } from "./reading.js";
+import { readableParts, surveyorOf, withProgress } from "./reading.js";
 import { Tally, type Size } from "./tally.js";
 
 const usageFlags = {
@@ -35,9 +33,8 @@ export function usageCommand(program: Command, outside: Outside): void {
     const [prefix = ""] = args;
     const { depth, limit } = readFlags(usageFlags, texts);
     const readable = await readableParts(context, [prefix], outside);
-    const tally = await tallyOf(context, readable, () => new Tally(prefix, depth, limit), outside).catch(
-      reportAs("usage"),
-    );
+    const tally = new Tally(prefix, depth, limit);
+    await addSizes(tally, context, readable, outside).catch(reportAs("usage"));
     const largest = tally.largestKeys().map(([key, size]) => ({ key, bytes: size }));
     const history = await historyUsage(context, (outside.runtime ?? realRuntime()).clock);
     return {
@@ -49,41 +46,16 @@ export function usageCommand(program: Command, outside: Outside): void {
   add("usage", usage, usageFlags, undefined, FOOTER);
 }
 
-async function tallyOf(
-  context: StoreContext,
-  prefixes: readonly string[],
-  makeTally: () => Tally,
-  outside: Outside,
-): Promise<Tally> {
-  const sum = (pagesOf: (prefix: string) => AsyncIterable<readonly SizeRow[]>): Promise<Tally> =>
-    withProgress(outside, async (bar) => {
-      const tally = makeTally();
-      for (const prefix of prefixes) {
-        for await (const rows of pagesOf(prefix)) {
-          for (const row of rows) tally.add(row);
-          bar.update(null, `${count(tally.total.keys)} keys, ${bytes(tally.total.bytes)}`);
-        }
+/** Adds the keys with these prefixes to `tally`, and shows the progress. */
+function addSizes(tally: Tally, context: StoreContext, prefixes: readonly string[], outside: Outside): Promise<void> {
+  return withProgress(outside, async (bar) => {
+    for (const prefix of prefixes) {
+      for await (const rows of surveyorOf(context).sizes(prefix)) {
+        for (const row of rows) tally.add(row);
+        bar.update(null, `${count(tally.total.keys)} keys, ${bytes(tally.total.bytes)}`);
       }
-      return tally;
-    });
-  try {
-    return await sum((prefix) => surveyorOf(context).sizes(prefix));
-  } catch (error) {
-    if (!isUnknownRequest(error)) throw error;
-    warn(outside, "the leader runs an older release, so this reads every value, and underestimates the memory");
-    return await sum((prefix) => sizesOfValues(context, prefix));
-  }
-}
-
-const PAGE_KEYS = 1000;
-
-async function* sizesOfValues(context: StoreContext, prefix: string): AsyncGenerator<readonly SizeRow[]> {
-  const rows: SizeRow[] = [];
-  for await (const { key, value } of resumingScan(context, prefix, {})) {
-    const size = toByteString(key).length + Buffer.byteLength(value);
-    if (rows.push([key, size, ITEM_BYTES + size]) === PAGE_KEYS) yield rows.splice(0);
-  }
-  yield rows;
+    }
+  });
 }
 
 function describe(tally: Tally, root: string): string {

@@ -34,7 +34,7 @@ export function membersProblem(fleet: Fleet, site: Site): string | null {
     ]);
     return Object.entries(status.groups).flatMap(([name, { members, leader, isCaughtUp, isChangingMembers }]) => {
       const where = `group ${name} of ${nameOf(member)}`;
-      if (leader === null || isCaughtUp === false) return `${where} has no leader, or has not caught up`;
+      if (leader === null || !isCaughtUp) return `${where} has no leader, or has not caught up`;
       const listed = members?.members ?? [];
       const found = listed
         .map(({ id, address, isVoter }) => describe(id, address || String(addresses.get(id)), isVoter))
@@ -50,7 +50,7 @@ export function membersProblem(fleet: Fleet, site: Site): string | null {
 export function comparisonProblem(fleet: Fleet, site: Site): string | null {
   const isBusy = (member: Service): boolean => {
     const groups = Object.values(fleet.pool.machineOf(member).node?.status().groups ?? {});
-    return groups.some(({ isRebuilding, disk }) => isRebuilding === true || disk?.damagedFiles !== 0);
+    return groups.some(({ isRebuilding, disk }) => isRebuilding || disk?.damagedFiles !== 0);
   };
   const busy = site.members.find(isBusy);
   return busy === undefined ? null : `${nameOf(busy)} is still being rebuilt`;

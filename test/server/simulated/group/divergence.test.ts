@@ -23,18 +23,18 @@ function corrupt(net: NodeCluster, id: number, value = "balance=9000"): void {
 const valueOn = (net: NodeCluster, id: number) => net.node(id).groupOf("kv").kv!.store.query("account")?.[0];
 const filesOf = (net: NodeCluster, id: number) => net.machine(id).disk.names(`/data/node-${id}/kv`);
 const isRepaired = (net: NodeCluster, id: number) =>
-  kvOf(net, id).rebuilds! > 0 && !kvOf(net, id).isRebuilding && !filesOf(net, id).includes("diverged");
+  kvOf(net, id).rebuilds > 0 && !kvOf(net, id).isRebuilding && !filesOf(net, id).includes("diverged");
 const outcomesOf = ({ replicas }, group = "kv") =>
   replicas.flatMap((each) => (each.group === group ? each.outcome : []));
 
 /** Starts the nodes, with node 1 as the leader of a store with one key. */
-async function begin(net: NodeCluster, version = CLUSTER_VERSION) {
+async function begin(net: NodeCluster) {
   await net.startAll();
   const client = net.connect();
   await client.clerk.put("account", RIGHT);
   await client.transferLeadership(1);
   await net.until(() => net.running.every((node) => valueOn(net, node.id) === RIGHT));
-  await net.until(() => net.running.every((node) => node.status().clusterVersion === version));
+  await net.until(() => net.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
   return client;
 }
 
@@ -117,17 +117,6 @@ describe.each(ENGINE_NAMES)("%s: a copy", (engine) => {
       },
       { settings },
     ));
-
-  test("counts below cluster version 4, as it does on the nodes of 0.3.0", () =>
-    withNodes(
-      async (net) => {
-        const client = await begin(net, 3);
-        await refill(net, client, 2);
-        corrupt(net, 3);
-        expect(outcomesOf(await client.verify())).toEqual(["agrees", "agrees", "differs"]);
-      },
-      { settings: { ...settings, maxClusterVersion: 3 } },
-    ));
 });
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
@@ -137,14 +126,14 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         const { clerk } = await begin(net);
         corrupt(net, 1);
         await net.node(1).snapshot("kv");
-        await net.until(() => kvOf(net, 1).isRebuilding!);
+        await net.until(() => kvOf(net, 1).isRebuilding);
         expect(notReady(net.node(1).status())).toEqual([expect.stringContaining("diverged")]);
         expect(await clerk.get("account")).toBe(RIGHT);
         await net.until(() => isRepaired(net, 1));
         expect(filesOf(net, 1).filter((name) => /^damaged-rebuild-(snapshot|wal)/.test(name))).toHaveLength(2);
         net.crash(1, true);
         await net.start(1);
-        await net.until(() => kvOf(net, 1).isCaughtUp!);
+        await net.until(() => kvOf(net, 1).isCaughtUp);
         expect(valueOn(net, 1)).toBe(RIGHT);
         expect(net.ids.map((id) => kvOf(net, id).rebuilds)).toEqual([0, 0, 0]);
       },
@@ -299,19 +288,6 @@ test("verify reads the files back, and is for operators only", () =>
     const secret = await client.users.set("reader", { read: [""], write: [] });
     await expect(net.connect({ secret }).verify()).rejects.toMatchObject({ code: "NOT_PERMITTED" });
   }));
-
-test("a cluster that is held at version 2 logs no comparison, and verify says why", () =>
-  withNodes(
-    async (net) => {
-      await net.startAll();
-      const client = net.connect();
-      await client.clerk.put("account", RIGHT);
-      await net.runtime.clock.sleep(3000);
-      expect(net.ids.map((id) => kvOf(net, id).comparison)).toEqual([null, null, null]);
-      await expect(client.verify()).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
-    },
-    { settings: { maxClusterVersion: 2, verifyInterval: 500 } },
-  ));
 
 test("a backup fails if its sender is rebuilt meanwhile", () =>
   withNodes(async (net) => {

@@ -143,19 +143,6 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   );
 });
 
-test.each(["a record", "a missing node.json"] as const)("%s is repaired at cluster version 1", (harm) =>
-  withNodes(
-    async (net) => {
-      await fill(net);
-      net.crash(2);
-      await HARMS[harm](net, 2);
-      await net.start(2, REPAIR);
-      await expectRepaired(net, 2);
-    },
-    { settings: { maxClusterVersion: 1 } },
-  ),
-);
-
 test.each([
   [[1, 2, 3], []],
   [[1, 2], []],

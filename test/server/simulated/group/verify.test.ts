@@ -47,7 +47,7 @@ test("a node that restarts does not hash its state for each old comparison in it
       net.crash(3);
       hashes = 0;
       await start(3);
-      await net.until(() => net.node(3).status().groups["own"]!.isCaughtUp! && hashes > 0);
+      await net.until(() => net.node(3).status().groups["own"]!.isCaughtUp && hashes > 0);
       expect(hashes).toBeLessThan(4);
     },
     { settings: { verifyInterval: 200 } },

@@ -130,28 +130,24 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
   );
 
   test(
-    "ends the watches that a leader holds at cluster version 3, however long its rebuild takes",
-    story(
-      isSharded,
-      async ({ net, west, clerk, sleep }) => {
-        const lock = await clerk.lock("door");
-        const waiter = clerk.lock("door");
-        corrupt(net, 1);
-        const watch = consume(clerk.watch("bank/"));
-        const follow = consume(clerk.follow("bank/"));
-        await sleep(500);
-        void net
-          .node(1)
-          .groupOf("kv")
-          .kv!.rebuild(() => new Promise(() => {}));
-        await west.transferLeadership(2);
-        await sleep(4000);
-        expect([watch.code, follow.last?.values.get(KEY)]).toEqual(["COMPACTED", "1000"]);
-        await lock.release();
-        expect((await waiter).token).toBeGreaterThan(lock.token);
-      },
-      { maxClusterVersion: 3 },
-    ),
+    "ends the watches that a leader holds, however long its rebuild takes",
+    story(isSharded, async ({ net, west, clerk, sleep }) => {
+      const lock = await clerk.lock("door");
+      const waiter = clerk.lock("door");
+      corrupt(net, 1);
+      const watch = consume(clerk.watch("bank/"));
+      const follow = consume(clerk.follow("bank/"));
+      await sleep(500);
+      void net
+        .node(1)
+        .groupOf("kv")
+        .kv!.rebuild(() => new Promise(() => {}));
+      await west.transferLeadership(2);
+      await sleep(4000);
+      expect([watch.code, follow.last?.values.get(KEY)]).toEqual(["COMPACTED", "1000"]);
+      await lock.release();
+      expect((await waiter).token).toBeGreaterThan(lock.token);
+    }),
   );
 
   test(
@@ -267,18 +263,5 @@ describe("a move", () => {
       await Promise.all([moved, ...writes]);
       expect(slotOn(net, EAST)!.epoch).toBe(2);
     }),
-  );
-
-  test(
-    "needs no vote at cluster version 3",
-    story(
-      true,
-      async ({ net, clerk, move }) => {
-        corrupt(net, 2);
-        await move();
-        expect([await clerk.get(KEY), ...rebuilds(net)]).toEqual(["1000", 0, 0, 0]);
-      },
-      { maxClusterVersion: 3 },
-    ),
   );
 });

@@ -1,8 +1,9 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import type { KvClient } from "../../../../server/index.js";
+import { GroupConnection } from "../../../../server/shards/group-connection.js";
 import { Pool } from "../../../harness/sim/pool.js";
 import { collect } from "../../../harness/sim/restores.js";
 import { restoreStory } from "../../../harness/sim/sharded-backups.js";
@@ -11,6 +12,9 @@ import { folderAt, SHARDS, type ShardedNodes } from "../../../harness/sim/sharde
 async function recorded(client: KvClient): Promise<Record<string, string>> {
   return Object.fromEntries((await client.shards.controller().state()).identities ?? []);
 }
+
+/** Keeps the map from learning the identities of its groups, as in a store that was sharded before clusters had any. */
+const hideIdentities = () => vi.spyOn(GroupConnection.prototype, "fetchIdentity").mockResolvedValue(undefined);
 
 const identityOf = ({ machines }: ShardedNodes, id: number) => machines.node(id).status().clusterIdentity;
 
@@ -37,19 +41,17 @@ test(
 );
 
 test(
-  "a group that has joined below cluster version 3 gets its record once it and the map have that version",
+  "a group that has joined without an identity gets its record later",
   restoreStory(async (nodes) => {
-    const [, east] = await Promise.all([1, 2].map((id) => nodes.start([id], { maxClusterVersion: 2 })));
+    using hidden = hideIdentities();
+    const [, east] = await Promise.all([1, 2].map((id) => nodes.start([id])));
     const client = nodes.connect([1]);
     await client.shards.init({ count: SHARDS });
     await client.shards.join("east", east!);
     await client.clerk.put("key", "kept");
-    for (const id of [2, 1]) {
-      expect(await recorded(client)).toEqual({});
-      await nodes.stop(id);
-      await nodes.start([id]);
-      await nodes.sleep(8000);
-    }
+    expect(await recorded(client)).toEqual({});
+    hidden.mockRestore();
+    await nodes.sleep(8000);
     expect(await recorded(client)).toEqual({ east: identityOf(nodes, 2) });
     expect(await client.clerk.get("key")).toBe("kept");
   }),
@@ -58,13 +60,15 @@ test(
 test(
   "the address keeper waits for its write of a group's identity with syncs of 3 s",
   restoreStory(async (nodes) => {
-    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2], { maxClusterVersion: 2 })]);
+    using hidden = hideIdentities();
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2])]);
     const client = nodes.connect([1]);
     await client.shards.init({ count: SHARDS });
     await client.shards.join("east", east);
     expect(await recorded(client)).toEqual({});
     await nodes.stop(2);
     for (const id of [1, 2]) nodes.machines.machine(id).timing.extraSyncMs = 3000;
+    hidden.mockRestore();
     await nodes.start([2]);
     await nodes.sleep(90_000);
     expect(await recorded(client)).toEqual({ east: identityOf(nodes, 2) });
@@ -152,8 +156,8 @@ test(
 test(
   "a new client waits for a group without an identity while another cluster has its address",
   restoreStory(async (nodes) => {
-    const held = { maxClusterVersion: 2 };
-    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2], held)]);
+    using _hidden = hideIdentities();
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2])]);
     const client = nodes.connect([1]);
     await client.shards.init({ count: SHARDS });
     await client.shards.join("east", east);
@@ -163,7 +167,7 @@ test(
     const read = nodes.connect([1]).clerk.get("key").catch(String);
     await nodes.sleep(3000);
     await nodes.stop(2);
-    await nodes.start([2], held);
+    await nodes.start([2]);
     expect(await read).toBe("kept");
   }),
 );
@@ -187,7 +191,8 @@ test(
 test(
   "a group with another cluster id takes over an address of a group that has no identity",
   restoreStory(async (nodes) => {
-    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2, 3], { maxClusterVersion: 2 })]);
+    using _hidden = hideIdentities();
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2, 3])]);
     const client = nodes.connect([1]);
     await client.shards.init({ count: SHARDS });
     await client.shards.join("east", east);

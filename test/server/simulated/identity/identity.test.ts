@@ -3,9 +3,10 @@
 // Machines are reused, so an address can lead to any cluster. All clusters here share their name, their secret and
 // their node ids.
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
+import { SystemState } from "../../../../server/users/system-state.js";
 import { beginWithMajority } from "../../../harness/old-founders.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
@@ -30,14 +31,16 @@ describe.each(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
   );
 
   test(
-    "comes with the upgrade to version 3, through which a client keeps its lock",
+    "may come after a client, which keeps its lock",
     story(async (pool) => {
       const nodes = pool.nodes(1, 2, 3);
-      await Promise.all([1, 2, 3].map((id) => pool.net.start(id, { nodes, maxClusterVersion: 2 })));
+      using hidden = vi.spyOn(SystemState.prototype, "clusterIdentity", "get").mockReturnValue(null);
+      await Promise.all([1, 2, 3].map((id) => pool.net.start(id, { nodes })));
       const { clerk } = pool.connect(1, 2, 3);
       const lock = await clerk.lock("job");
       await pool.sleep(2000);
       expect(pool.identityOf(1)).toBeNull();
+      hidden.mockRestore();
       for (const id of [1, 2, 3]) {
         pool.net.crash(id);
         await pool.net.start(id, { nodes });

@@ -100,28 +100,20 @@ test.each([
 );
 
 describe("replaceLostData", () => {
-  test("at cluster version 1, is an error on a node that has lost nothing, and changes nothing", () =>
-    withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const { clerk } = cluster.connect();
-        await clerk.put("k", "v");
-        await settled(cluster, 1);
-        cluster.crash(2);
-        const refused = cluster.start(2, { replaceLostData: true });
-        await expect(refused).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
-        await expect(refused).rejects.toThrow(
-          /nothing is missing in \/data\/node-2; start this node without this setting/,
-        );
-        // The node is unchanged, and can form a majority immediately.
-        cluster.crash(1);
-        await cluster.start(2);
-        await clerk.append("k", "w");
-        expect(await clerk.get("k")).toBe("vw");
-        expect(cluster.failures).toEqual([]);
-      },
-      { settings: { maxClusterVersion: 1 } },
-    ));
+  test("changes nothing on a node that has lost nothing", () =>
+    withNodes(async (cluster) => {
+      await cluster.startAll();
+      const { clerk } = cluster.connect();
+      await clerk.put("k", "v");
+      await settled(cluster, 1);
+      cluster.crash(2);
+      // The node is unchanged, and can form a majority immediately.
+      cluster.crash(1);
+      await cluster.start(2, { replaceLostData: true });
+      await clerk.append("k", "w");
+      expect(await clerk.get("k")).toBe("vw");
+      expect(cluster.failures).toEqual([]);
+    }));
 
   test("a single node has no peer to copy from", () =>
     withNodes(
@@ -239,7 +231,7 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
     ),
   );
 
-  test("at cluster version 1, it gets its copy even while clients keep writing and one node is far away", () =>
+  test("it gets its copy even while clients keep writing and one node is far away", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -274,7 +266,7 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
         await settled(cluster, revision);
         expect(cluster.failures).toEqual([]);
       },
-      { nodes: 5, settings: { engine, maxClusterVersion: 1 } },
+      { nodes: 5, settings: { engine } },
     ));
 
   test("if a majority has lost its files, the nodes log why and do not start an empty store", async () => {
@@ -333,29 +325,26 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
       { settings: { engine, groups: ["kv", "locks"] } },
     ));
 
-  test.each([1, 2])(
-    "two of five at once, at version %i: both get a copy, because a majority has everything",
-    (version) =>
-      withNodes(
-        async (cluster) => {
-          await cluster.startAll();
-          const { clerk } = cluster.connect();
-          await clerk.put("k", "v");
-          await settled(cluster, 1);
-          for (const id of [2, 3]) cluster.crash(id);
-          for (const id of [2, 3]) cluster.machine(id).disk.lose(directoryOf(id));
-          const back = await Promise.all([2, 3].map((id) => cluster.start(id, { replaceLostData: true })));
-          await cluster.runtime.clock.sleep(10_000);
-          expect(back.map((node) => node.status().isAdmitted)).toEqual([true, true]);
-          await settled(cluster, 1);
-          for (const id of [1, 4]) cluster.crash(id);
-          await clerk.append("k", "w");
-          expect(await clerk.get("k")).toBe("vw");
-          expect(cluster.failures).toEqual([]);
-        },
-        { nodes: 5, settings: { engine, maxClusterVersion: version } },
-      ),
-  );
+  test("two of five at once: both get a copy, because a majority has everything", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "v");
+        await settled(cluster, 1);
+        for (const id of [2, 3]) cluster.crash(id);
+        for (const id of [2, 3]) cluster.machine(id).disk.lose(directoryOf(id));
+        const back = await Promise.all([2, 3].map((id) => cluster.start(id, { replaceLostData: true })));
+        await cluster.runtime.clock.sleep(10_000);
+        expect(back.map((node) => node.status().isAdmitted)).toEqual([true, true]);
+        await settled(cluster, 1);
+        for (const id of [1, 4]) cluster.crash(id);
+        await clerk.append("k", "w");
+        expect(await clerk.get("k")).toBe("vw");
+        expect(cluster.failures).toEqual([]);
+      },
+      { nodes: 5, settings: { engine } },
+    ));
 });
 
 test("a node that waits to replace its data is logged once by each peer that it reaches", async () => {

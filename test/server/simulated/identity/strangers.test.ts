@@ -7,6 +7,7 @@ import { expect, test, vi } from "vitest";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { Joining } from "../../../../server/membership/joining.js";
 import { Peers } from "../../../../server/peers/peers.js";
+import { SystemState } from "../../../../server/users/system-state.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
 import { copyToMachines } from "../../../harness/sim/restores.js";
@@ -72,18 +73,23 @@ test.each([
   })(),
 );
 
+/** Keeps new clusters from learning their identity. */
+const hideIdentity = () => vi.spyOn(SystemState.prototype, "clusterIdentity", "get").mockReturnValue(null);
+
 test(
   "a client keeps its cluster if the only node that it knows gets the identity during a restart",
   story(async (pool) => {
-    const held = { maxClusterVersion: 2 };
-    await pool.net.start(1, { nodes: pool.nodes(1), ...held });
+    using hidden = hideIdentity();
+    await Promise.all([1, 3].map((id) => pool.net.start(id, { nodes: pool.nodes(1, 3) })));
     const { clerk, members } = pool.connect(1);
     await clerk.put("k", "v");
-    await pool.net.start(2, { join: true, nodes: pool.nodes(2, 1), ...held });
+    await members.remove(3);
+    await pool.net.start(2, { join: true, nodes: pool.nodes(2, 1) });
     await members.replace(1, pool.net.addressOf(2));
     for (const id of [1, 2]) pool.net.crash(id);
     const links = pool.net.cluster.clientLinks(0, 1);
     for (const link of links) link.cut();
+    hidden.mockRestore();
     await pool.net.start(2, { nodes: pool.nodes(2) });
     await pool.named(2);
     // A handshake that began before the node had its identity must time out first.
@@ -112,25 +118,25 @@ test(
  * Replaces founder 1 while founder 2 is down. Returns a function that starts a founder of a new cluster on machine 1 or
  * 4.
  */
-async function reuseFoundersMachine(pool: Pool, settings = {}) {
+async function reuseFoundersMachine(pool: Pool) {
   await pool.found(1, 2, 3);
   pool.net.crash(2);
   await pool.join(5, 3);
   await pool.connect(3).members.replace(1, pool.net.addressOf(5));
   for (const id of [1, 3, 5]) pool.net.crash(id);
   const nodes = [pool.net.addressOf(1), { ...pool.net.addressOf(4), id: 2 }];
-  return (machine: number) =>
-    pool.net.start(machine, { myid: machine === 1 ? 1 : 2, nodes, dataDir: "/new", ...settings });
+  return (machine: number) => pool.net.start(machine, { myid: machine === 1 ? 1 : 2, nodes, dataDir: "/new" });
 }
 
 test(
-  "a founder that returns does not exit on the word of a cluster of 0.2.0 at a former founder's address",
+  "a founder that returns does not exit on the word of a cluster without an identity at a former founder's address",
   story(async (pool) => {
     const { meet } = Joining.prototype;
     using asked = vi.spyOn(Joining.prototype, "meet").mockImplementation(function (id, incarnation, replace) {
       return meet.call(this, id, incarnation, replace);
     });
-    const startNew = await reuseFoundersMachine(pool, { maxClusterVersion: 2 });
+    const startNew = await reuseFoundersMachine(pool);
+    using _hidden = hideIdentity();
     const founders = await Promise.all([1, 4].map(startNew));
     await pool.net.until(() => founders.every((node) => node.leaderOf("kv") !== null));
     asked.mockClear();

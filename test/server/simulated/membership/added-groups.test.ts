@@ -144,7 +144,7 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       await restart(cluster, [4], MORE);
       await cluster.runtime.clock.sleep(QUIET_MS);
       await members.remove(1);
-      await cluster.until(() => cluster.node(1).status().isRemoved === true);
+      await cluster.until(() => cluster.node(1).status().isRemoved);
       await restart(cluster, [2], MORE);
       await write(cluster, "a");
     }),

@@ -86,7 +86,7 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
       pool.net.crash(1);
       await pool.restore(backup, [1, 2, 3], {}, (id) => pool.nodes(id));
       const addresses = [1, 2, 3].map((id) => ({ address: pool.at(id) }));
-      const logged = (id: number) => pool.net.node(id).status().groups.kv!.members!;
+      const logged = (id: number) => pool.net.node(id).status().groups.kv!.members;
       await pool.net.until(() => [1, 2, 3].every((id) => logged(id).generation === 1));
       expect(logged(3).members).toMatchObject(addresses);
       const { clerk, members } = pool.connect(2);

@@ -25,35 +25,28 @@ test(
   }),
 );
 
-test("at cluster version 1, replaceLostData gives such a node a full copy while all other nodes are up", () =>
-  withNodes(
-    async (cluster) => {
-      await cluster.startAll();
-      const { clerk } = cluster.connect();
-      await clerk.put("k", "a");
-      const leader = (await cluster.leader()).id;
-      const lost = 1 + (leader % 3);
-      const away = 6 - leader - lost;
-      cluster.crash(lost, true);
-      cluster.crash(away);
-      // Node `away` may hold the only copy of what node `lost` had acknowledged.
-      const wiped = await cluster.start(lost, { dataDir: "/new", replaceLostData: true });
-      await cluster.runtime.clock.sleep(60_000);
-      expect(wiped.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0, lastIndex: 0 } } });
-      await cluster.start(away);
-      await cluster.until(() => wiped.status().isAdmitted && kvOf(cluster, lost).store!.revision === 1);
-      // The node is a full member again: it forms a majority with one other node.
-      cluster.crash(leader);
-      await clerk.append("k", "b");
-      expect(await clerk.get("k")).toBe("ab");
-      expect(cluster.failures).toEqual([]);
-      cluster.crash(lost);
-      await expect(cluster.start(lost, { dataDir: "/new", replaceLostData: true })).rejects.toThrow(
-        /nothing is missing/,
-      );
-    },
-    { settings: { maxClusterVersion: 1 } },
-  ));
+test("replaceLostData gives such a node a full copy once a majority of the others is up", () =>
+  withNodes(async (cluster) => {
+    await cluster.startAll();
+    const { clerk } = cluster.connect();
+    await clerk.put("k", "a");
+    const leader = (await cluster.leader()).id;
+    const lost = 1 + (leader % 3);
+    const away = 6 - leader - lost;
+    cluster.crash(lost, true);
+    cluster.crash(away);
+    // Node `away` may hold the only copy of what node `lost` had acknowledged.
+    const wiped = await cluster.start(lost, { dataDir: "/new", replaceLostData: true });
+    await cluster.runtime.clock.sleep(60_000);
+    expect(wiped.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0, lastIndex: 0 } } });
+    await cluster.start(away);
+    await cluster.until(() => wiped.status().isAdmitted && kvOf(cluster, lost).store!.revision === 1);
+    // The node is a full member again: it forms a majority with one other node.
+    cluster.crash(leader);
+    await clerk.append("k", "b");
+    expect(await clerk.get("k")).toBe("ab");
+    expect(cluster.failures).toEqual([]);
+  }));
 
 test.for([false, true])("a new cluster begins once all founders answer (replaceLostData: %s)", (replaceLostData) =>
   withNodes(async (cluster) => {

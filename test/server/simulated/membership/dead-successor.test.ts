@@ -86,7 +86,7 @@ describe.each(["raft", "paxos"] as const)("%s: users are served although the lea
       await expectService(cluster, user);
 
       await cluster.join(NEW);
-      await cluster.until(() => cluster.node(OLD).status().isRemoved === true);
+      await cluster.until(() => cluster.node(OLD).status().isRemoved);
       expect(await user.clerk.get("k", CALL)).toBe("ab");
     }, options),
   );

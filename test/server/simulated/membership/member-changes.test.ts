@@ -3,8 +3,10 @@
 import { describe, expect, test, vi } from "vitest";
 
 import type { KvClient, MemberProgress } from "../../../../server/index.js";
+import { CLUSTER_VERSION, TEST_CLUSTER_VERSION } from "../../../../service/internal.js";
 import { describe as describeStatus } from "../../../../tools/cli/cluster/status-table.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../../tools/sweep/nodes/index.js";
+import { runNextRelease } from "../../../harness/sim/next-release.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
 const ENGINES = ["raft", "paxos"] as const;
@@ -91,6 +93,20 @@ describe.each(ENGINES)("%s", (engine) => {
     ));
 });
 
+test("a node that lacks the cluster's version is refused", () => {
+  runNextRelease();
+  return withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === TEST_CLUSTER_VERSION));
+      await cluster.join(4, { maxClusterVersion: CLUSTER_VERSION });
+      const adding = cluster.connect().members.add(cluster.addressOf(4));
+      expect(await refusalOf(adding)).toMatch(/^NODE_MISMATCH: .*maxClusterVersion/);
+    },
+    { spares: 1 },
+  );
+});
+
 test("S32: a node that could cost the majority is refused, with the reason", () =>
   story(async (cluster, client) => {
     const { members } = client;
@@ -108,8 +124,6 @@ test("S32: a node that could cost the majority is refused, with the reason", () 
     expect(await add()).toMatch(/^NODE_UNREACHABLE: .*paxos/);
     await restart({ groups: ["kv", "more"] });
     expect(await add()).toMatch(/^NODE_MISMATCH: .*kv, more/);
-    await restart({ maxClusterVersion: 1 });
-    expect(await add()).toMatch(/^NODE_MISMATCH: .*maxClusterVersion/);
     await restart({ join: false, nodes: [cluster.addressOf(4)] });
     expect(await add()).toMatch(/^NODE_NOT_JOINING/);
     expect(await refusalOf(members.remove(4))).toMatch(/^NO_SUCH_MEMBER: .*1, 2, 3/);
@@ -155,7 +169,7 @@ test("the leader can be replaced by a node with its id on another machine", () =
     expect(await refusalOf(mistyped)).toMatch(/^NODE_UNREACHABLE/);
     expect(termOf()).toBe(term);
     await client.members.replace(id, { ...cluster.addressOf(4), id });
-    await cluster.until(() => old.status().isRemoved === true);
+    await cluster.until(() => old.status().isRemoved);
     const { members } = await client.members.list();
     expect(members[id - 1]).toMatchObject({ role: "voter", address: cluster.node(4).status().advertised });
   }));
@@ -225,15 +239,6 @@ test("a stuck change says what it waits for, survives a restart of all nodes, an
     expect(steps.every(({ fraction }) => fraction < 1)).toBe(true);
     expect(await rolesOf(client)).toBe("1 voter, 2 voter, 3 voter");
   }));
-
-test("a cluster that is held at version 1 lists its members, and refuses to change them", () =>
-  story(
-    async (_, client) => {
-      expect(await rolesOf(client)).toBe("1 voter, 2 voter, 3 voter");
-      expect(await refusalOf(client.members.remove(3))).toMatch(/^VERSION_TOO_LOW: .*maxClusterVersion/);
-    },
-    { settings: { maxClusterVersion: 1 } },
-  ));
 
 test("a mistyped argument never makes a change", () =>
   story(

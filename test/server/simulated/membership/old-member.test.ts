@@ -3,25 +3,28 @@
 // The removal of the last old node during an upgrade. The groups remove it one by one, and the cluster version must
 // wait for all of them.
 
-import { afterEach, describe, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { allGroups } from "../../../../server/protocol/status.js";
-import { CLUSTER_VERSION } from "../../../../service/internal.js";
+import { CLUSTER_VERSION, TEST_CLUSTER_VERSION } from "../../../../service/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../../tools/sweep/nodes/machine.js";
+import { runNextRelease } from "../../../harness/sim/next-release.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 
-const OLD_VERSION = CLUSTER_VERSION - 1;
+const OLD_VERSION = CLUSTER_VERSION;
+const NEW_VERSION = TEST_CLUSTER_VERSION;
 /** The node that is not upgraded. */
 const OLD = 1;
 
+beforeEach(runNextRelease);
 afterEach(() => void vi.restoreAllMocks());
 
 const wait = (net: NodeCluster) => net.runtime.clock.sleep(15_000);
 const groupOn = (net: NodeCluster, id: number, group: string) => allGroups(net.node(id).status())[group]!;
 const idsIn = (net: NodeCluster, id: number, group: string) =>
-  groupOn(net, id, group).members!.members.map((member) => member.id);
+  groupOn(net, id, group).members.members.map((member) => member.id);
 const versionsOn = (net: NodeCluster, id: number) =>
   Object.values(allGroups(net.node(id).status())).map(({ clusterVersion }) => clusterVersion);
 
@@ -70,7 +73,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
       release();
       await wait(net);
-      expect(versionsOn(net, 2)).toEqual([CLUSTER_VERSION, CLUSTER_VERSION, CLUSTER_VERSION]);
+      expect(versionsOn(net, 2)).toEqual([NEW_VERSION, NEW_VERSION, NEW_VERSION]);
     })(),
   );
 
@@ -86,7 +89,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
       release();
       await wait(net);
-      expect(versionsOn(net, 2)).toEqual([CLUSTER_VERSION, CLUSTER_VERSION, CLUSTER_VERSION]);
+      expect(versionsOn(net, 2)).toEqual([NEW_VERSION, NEW_VERSION, NEW_VERSION]);
     }),
   );
 
@@ -110,7 +113,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await restart(net, 2, { groups: ["kv"] });
       await removeOld(net);
       expect(idsIn(net, 3, "more")).toEqual([1, 2, 3]);
-      expect(groupOn(net, 3, "kv").clusterVersion).toBe(CLUSTER_VERSION);
+      expect(groupOn(net, 3, "kv").clusterVersion).toBe(NEW_VERSION);
     }),
   );
 
@@ -121,7 +124,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await removeOld(net);
       net.node(2).groupOf("more").fail(new Error("a typo"));
       await wait(net);
-      expect(groupOn(net, 2, "kv").clusterVersion).toBe(CLUSTER_VERSION);
+      expect(groupOn(net, 2, "kv").clusterVersion).toBe(NEW_VERSION);
 
       await restart(net, 2);
       const release = holdMembers(net, "more");
@@ -131,7 +134,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
       release();
       await wait(net);
-      expect([idsIn(net, 2, "more"), groupOn(net, 2, "more").clusterVersion]).toEqual([[2], CLUSTER_VERSION]);
+      expect([idsIn(net, 2, "more"), groupOn(net, 2, "more").clusterVersion]).toEqual([[2], NEW_VERSION]);
     }),
   );
 
@@ -144,7 +147,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await wait(net);
       net.node(2).groupOf("more").fail(new Error("a typo"));
       await wait(net);
-      expect(groupOn(net, 2, "kv").clusterVersion).toBe(CLUSTER_VERSION);
+      expect(groupOn(net, 2, "kv").clusterVersion).toBe(NEW_VERSION);
 
       await restart(net, 2);
       const release = holdMembers(net, "more", [2]);
@@ -154,7 +157,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
       release();
       await wait(net);
-      expect(groupOn(net, 2, "more").clusterVersion).toBe(CLUSTER_VERSION);
+      expect(groupOn(net, 2, "more").clusterVersion).toBe(NEW_VERSION);
     }),
   );
 
@@ -167,7 +170,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         net.crash(OLD);
         await restart(net, 2, ADDED);
         await removeOld(net);
-        expect(groupOn(net, 2, "kv").clusterVersion).toBe(CLUSTER_VERSION);
+        expect(groupOn(net, 2, "kv").clusterVersion).toBe(NEW_VERSION);
         await tell(net);
       });
 
@@ -179,7 +182,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         const leader = await net.leader("added");
         expect(await leader.clerkOf("added").increment("n", 1, { ttlMs: 60_000 })).toBe(1);
         expect(idsIn(net, leader.id, "added")).toEqual([1, 2, 3]);
-        expect(groupOn(net, leader.id, "added").clusterVersion).toBe(CLUSTER_VERSION);
+        expect(groupOn(net, leader.id, "added").clusterVersion).toBe(NEW_VERSION);
       }),
     );
 
@@ -205,7 +208,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         holdMembers(net, "added", [2, 3]);
         holdMembers(net, "more", [2]);
         await wait(net);
-        expect([idsIn(net, 2, "added"), groupOn(net, 2, "added").clusterVersion]).toEqual([[1, 2, 3], CLUSTER_VERSION]);
+        expect([idsIn(net, 2, "added"), groupOn(net, 2, "added").clusterVersion]).toEqual([[1, 2, 3], NEW_VERSION]);
 
         // Only nodes 1 and 2 run "more". The long election timeout lets node 2 lead it.
         await net.start(OLD, { maxClusterVersion: OLD_VERSION, electionTimeout: 10_000 });

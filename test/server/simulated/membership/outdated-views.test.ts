@@ -60,7 +60,7 @@ test(
     const leader = (await pool.net.leader()).id;
     const systemLeader = (await pool.net.leader("users")).id;
     const leaving = [1, 2, 3].find((id) => id !== leader && id !== systemLeader)!;
-    const isMember = (): boolean => kvOf(pool.net, leader).members!.members.some(({ id }) => id === leaving);
+    const isMember = (): boolean => kvOf(pool.net, leader).members.members.some(({ id }) => id === leaving);
     using mayReconnect = vi.spyOn(Followers.prototype, "mayReconnect", "get").mockReturnValue(true);
     pool.net.node(leaving).groupOf("users").raft.kill();
     await pool.connect(leader).members.remove(leaving, { wait: false });
@@ -91,29 +91,41 @@ test(
 );
 
 test(
-  "a wiped founder is admitted if the cluster version rises while only the leader has recorded its new directory",
+  "a wiped founder is replaced although only the leader has recorded its new directory",
   story(async (pool) => {
     const nodes = pool.nodes(1, 2, 3);
     await pool.found(1, 2, 3);
-    const { callAt, standingOf } = Peers.prototype;
-    using atVersion1 = vi.spyOn(Peers.prototype, "standingOf").mockImplementation(async function (node) {
-      const standing = await standingOf.call(this, node);
-      return typeof standing === "string" ? standing : { ...standing, clusterVersion: 1 };
-    });
+    const { callAt } = Peers.prototype;
+    using unanswered = vi.spyOn(Peers.prototype, "standingOf").mockResolvedValue("it does not answer");
+    // Release 0.13.0 asks its peers to overwrite their records, and may be stopped before all have done so.
     using onlyLeader = vi.spyOn(Peers.prototype, "callAt").mockImplementation(async function (node, method, args) {
-      const isLost = method.endsWith(".Meet") && !pool.net.node(node.id).groupOf("users").raft.getState().isLeader;
-      return isLost ? null : callAt.call(this, node, method, args);
+      if (!method.endsWith(".Meet")) return callAt.call(this, node, method, args);
+      const isLeader = pool.net.node(node.id).groupOf("users").raft.getState().isLeader;
+      return callAt.call(this, node, method, args.with(2, isLeader));
     });
     pool.net.crash(3);
     const wiped = await pool.net.start(3, { nodes, dataDir: "/new", replaceLostData: true });
     await pool.sleep(10_000);
     expect(wiped.status().isAdmitted).toBe(false);
-    atVersion1.mockRestore();
-    // This lets the round in progress end.
-    await pool.sleep(1000);
+    unanswered.mockRestore();
     onlyLeader.mockRestore();
     await pool.sleep(5000);
-    expect(wiped.status().isAdmitted).toBe(true);
+    expect(wiped.status()).toMatchObject({ isAdmitted: true, memberState: "member" });
+  }),
+);
+
+test(
+  "a wiped founder whose first polls time out returns by a change of members",
+  story(async (pool) => {
+    await pool.found(1, 2, 3);
+    using unanswered = vi.spyOn(Peers.prototype, "standingOf").mockResolvedValue("it does not answer");
+    pool.net.crash(3);
+    const wiped = await pool.net.start(3, { nodes: pool.nodes(1, 2, 3), dataDir: "/new", replaceLostData: true });
+    await pool.sleep(10_000);
+    expect(wiped.status().memberState).toBe("replacing");
+    unanswered.mockRestore();
+    await pool.sleep(5000);
+    expect(wiped.status()).toMatchObject({ memberState: "member", desired: { generation: 1 } });
   }),
 );
 

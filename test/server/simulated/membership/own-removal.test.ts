@@ -50,7 +50,7 @@ const story = (engine: "raft" | "paxos", nodes: number, tell: (cluster: NodeClus
       await cluster.start(1, slow);
       await tell(cluster);
       await removing;
-      await cluster.until(() => cluster.node(2).status().isRemoved === true);
+      await cluster.until(() => cluster.node(2).status().isRemoved);
       cluster.crash(2);
       await clerk.append("k", "b");
       expect(await clerk.get("k")).toBe("ab");
@@ -80,7 +80,7 @@ test.each(["raft", "paxos"] as const)(
         await cluster.until(() => status().groups["users"]?.members?.members.length === 1);
         report.mockRestore();
         await members.replace(2, cluster.addressOf(3));
-        await cluster.until(() => cluster.node(1).status().isRemoved === true);
+        await cluster.until(() => cluster.node(1).status().isRemoved);
         expect(await cluster.node(3).clerk.get("k")).toBe("a");
       },
       { nodes: 1, spares: 2, settings: { engine } },

@@ -2,11 +2,9 @@
 
 import { expect, test } from "vitest";
 
-import { makeNodeService } from "../../../../server/assembly/node-service.js";
 import { resolveNode } from "../../../../server/config/config.js";
 import { memoryCapacityOf } from "../../../../server/config/state-limits.js";
 import type { KvClient } from "../../../../server/index.js";
-import type { Access } from "../../../../server/users/access.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
@@ -57,16 +55,6 @@ test("a node whose disk is too small is refused until it has room", () =>
     faults.capacityBytes = 500_000;
     await client.members.add(cluster.addressOf(4));
     expect(kvOf(cluster, 4).store?.keys).toBe(1);
-  }));
-
-test("the refusal reaches a client of release 0.2.0 with a code that it knows", () =>
-  story(async (cluster) => {
-    await cluster.join(4, { maxStateBytes: 20_000 });
-    const leader = await cluster.leader("users", cluster.ids);
-    const request = { kind: "add", add: cluster.addressOf(4), remove: null, dryRun: true };
-    const access = { operate: (_caller: unknown, _what: string, act: () => unknown) => act() } as unknown as Access;
-    const reply = await makeNodeService(leader, access).handlers.get("ChangeMembers")!(request);
-    expect(reply).toMatchObject({ ok: false, code: "NODE_MISMATCH" });
   }));
 
 test("a cluster that is over its limit accepts a node with the same limit", () =>

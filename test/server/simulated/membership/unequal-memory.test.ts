@@ -1,9 +1,10 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { Internal } from "../../../../runtime/index.js";
 import { oldLimitWarnings, smallNodeWarnings } from "../../../../server/monitoring/memory-findings.js";
+import { Peers } from "../../../../server/peers/peers.js";
 import type { StoreStatus } from "../../../../server/protocol/status.js";
 import type { NodeCluster, NodeSettings } from "../../../../tools/sweep/nodes/index.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
@@ -143,9 +144,15 @@ test("a store above the new limit keeps the old one from its upgrade until it fi
   withNodes(
     async (cluster) => {
       const sizes = [LARGE, SMALL, SMALL];
-      await restart(cluster, sizes, { maxClusterVersion: 3 });
+      // Without the reports of its peers, a leader logs limits as it did below cluster version 4.
+      const { call } = Peers.prototype;
+      using unreported = vi.spyOn(Peers.prototype, "call").mockImplementation(async function (id, method, args) {
+        return method.endsWith(".Standing") ? null : call.call(this, id, method, args);
+      });
+      await restart(cluster, sizes);
       await fill(cluster, 40);
       expect(cluster.node(1).groupOf("kv").service.limits[Internal.basis]).toBeUndefined();
+      unreported.mockRestore();
       await restart(cluster, sizes);
       await lead(cluster, 2);
       await restart(cluster, sizes);

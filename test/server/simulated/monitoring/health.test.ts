@@ -186,22 +186,6 @@ function inSituation(
   );
 }
 
-/** Leaves only what release 0.1.0 reports, which is less than what 0.2.0 does. */
-function asOldRelease(sample: Sample): Sample {
-  const unknown = [
-    "isCaughtUp",
-    "members",
-    "membersInEffect",
-    "desired",
-    "system",
-    "isVoter",
-    "clusterIdentity",
-    "busyBytes",
-  ];
-  const text = JSON.stringify(sample, (name, value: unknown) => (unknown.includes(name) ? undefined : value));
-  return JSON.parse(text) as Sample;
-}
-
 async function expectAgreement(situation: Situation, { net }: Pool, client: KvClient): Promise<void> {
   const { spare, unready, stoppable, isWell = false } = situation;
   const { clock } = net.runtime;
@@ -233,10 +217,6 @@ async function expectAgreement(situation: Situation, { net }: Pool, client: KvCl
   const text = describeMembers(overview);
   expect(diagnosis.verdict).toBe(text.split("\n").at(-1));
   if (!overview.hasLeader) expect(text).not.toMatch(/ up |may fail/);
-  // That release has neither learners nor an unlisted group.
-  if (situation.hasSecret === false || ids.length > situation.nodes) return;
-  const old = await checkReadiness(async () => (await sample()).map(asOldRelease), clock);
-  expect(old.failuresTolerated).toBe(spare);
 }
 
 test("the number of spare voters holds for the next steps of a change", () =>

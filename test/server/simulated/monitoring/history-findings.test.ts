@@ -29,14 +29,12 @@ async function statusAfter(writes: number, settings = {}): Promise<Sample[]> {
 const aboutHistory = (samples: Sample[]) =>
   findingsOf(healthOf(samples)).filter(({ text }) => text.includes("history"));
 
-test("a long history gets a warning, also from release 0.3.0, and a note once a client has compacted it", async () => {
+test("a long history gets a warning, and a note once a client has compacted it", async () => {
   const samples = await statusAfter(18);
   const advice = expect.stringContaining("set historyRetention");
   const text = "group kv: the history takes 17.0 MiB of memory, and has never been compacted";
   expect(aboutHistory(samples)).toEqual([{ severity: "warning", text, advice }]);
   const port = samples[0]!.status!.etcd!;
-  Object.assign(port, { historyLimit: undefined });
-  expect(aboutHistory(samples)).toMatchObject([{ text, advice: expect.stringContaining("an older release") }]);
   Object.assign(port, { compactRevision: 1 });
   expect(aboutHistory(samples)).toMatchObject([{ severity: "note", advice }]);
 });

@@ -90,7 +90,7 @@ test.each(["kv", "reserve"])("on a large disk, the reserve follows the state of 
       await clerk.put("small", "odd");
       await net.runtime.clock.sleep(1000);
       await clerk.put("large", VALUE.repeat(10));
-      await net.until(() => net.node(1).status().reserveBytes! > 10 * VALUE.length + (512 << 10));
+      await net.until(() => net.node(1).status().reserveBytes > 10 * VALUE.length + (512 << 10));
     },
     { nodes: 1, settings: { groups: [group] } },
   ),
@@ -196,25 +196,21 @@ test(
   }),
 );
 
-test.each([2, 3])("at cluster version %i, a shard serves until the disk of its target has room", (maxClusterVersion) =>
-  shardedStory(
-    async (nodes) => {
-      limit(nodes.machines, [2]);
-      const client = await nodes.startStore();
-      const { clerk, shards } = client;
-      const [east, west] = await Promise.all(["east", "west"].map((name) => folderAt(client, name)));
-      await putUntilRefused(clerk, east);
-      const { shard } = await shards.where(`${west}/k`);
-      await shards.move(shard, "east", { wait: false });
-      await nodes.sleep(20_000);
-      await clerk.put(`${west}/k`, "v", { timeoutMs: 5000 });
-      expect((await shards.status({ sampleMs: 0 })).shards[shard]!.problem).toMatch(/disk.* full/);
-      await clerk.deleteRange(`${east}/`);
-      await shards.move(shard, "east");
-    },
-    { maxClusterVersion },
-  )(),
-);
+test("a shard serves until the disk of its target has room", () =>
+  shardedStory(async (nodes) => {
+    limit(nodes.machines, [2]);
+    const client = await nodes.startStore();
+    const { clerk, shards } = client;
+    const [east, west] = await Promise.all(["east", "west"].map((name) => folderAt(client, name)));
+    await putUntilRefused(clerk, east);
+    const { shard } = await shards.where(`${west}/k`);
+    await shards.move(shard, "east", { wait: false });
+    await nodes.sleep(20_000);
+    await clerk.put(`${west}/k`, "v", { timeoutMs: 5000 });
+    expect((await shards.status({ sampleMs: 0 })).shards[shard]!.problem).toMatch(/disk.* full/);
+    await clerk.deleteRange(`${east}/`);
+    await shards.move(shard, "east");
+  })());
 
 test("a custom state machine takes the commands that its settings name as adding no data", () => {
   let texts: string[] = [];

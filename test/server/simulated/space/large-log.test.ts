@@ -91,7 +91,7 @@ async function snapshot(net: NodeCluster, ...ids: number[]): Promise<void> {
 /** Makes a node the leader once it has caught up, and returns the letters of its values. */
 async function lettersOn(net: NodeCluster, id: number): Promise<string> {
   const client = net.connect();
-  await net.until(() => kvOf(net, id).isCaughtUp! && kvOf(net, id).appliedIndex >= kvOf(net, 1).appliedIndex);
+  await net.until(() => kvOf(net, id).isCaughtUp && kvOf(net, id).appliedIndex >= kvOf(net, 1).appliedIndex);
   await client.transferLeadership(id);
   const { entries } = await client.clerk.list("key");
   expect(entries).toHaveLength(KEYS);
@@ -247,7 +247,7 @@ function testLargeLogs(engine: EngineName): void {
       const { disk } = net.machine(2);
       const hasTemporary = () => disk.names("/data/node-2/kv").some((name) => /^snapshot.*tmp$/.test(name));
       const verified = client.verify();
-      await net.until(() => kvOf(net, 2).isRebuilding! && hasTemporary());
+      await net.until(() => kvOf(net, 2).isRebuilding && hasTemporary());
       await verified;
       expect(await lettersOn(net, 2)).toBe("a");
       await net.until(() => !hasTemporary());
