@@ -267,3 +267,21 @@ test("a leader does not wait a second time for a source that has stalled", () =>
   expect(asked).toEqual([1, 2]);
   expect(core.state.role).toBe("candidate");
 });
+
+test("on a lossy network, a leader asks the next server if its source stays silent", () => {
+  const proposer = new Proposer(3, false, { lossyNetwork: true, checkQuorum: false });
+  const { core } = proposer;
+  proposer.persisted();
+  proposer.promise(1, [], { commitIndex: 1 });
+  const { electionTimeoutMinMs, heartbeatMs } = defaultReplicaConfig;
+  const endMs = core.state.now + electionTimeoutMinMs;
+  const asked: number[] = [];
+  // Server 1 is cut off, and nothing reports its requests as lost.
+  while (core.state.now < endMs) {
+    core.step(core.state.now + heartbeatMs, { type: "tick" });
+    for (const effect of core.takeEffects()) {
+      if (effect.type === "send" && effect.message.type === "learn") asked.push(effect.to);
+    }
+  }
+  expect(asked.slice(0, 2)).toEqual([1, 2]);
+});

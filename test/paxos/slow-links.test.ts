@@ -60,3 +60,19 @@ test("a learner catches up although each reply takes longer than its first timeo
   }
   expect(core.state.commitIndex).toBe(1);
 });
+
+test("a follower asks its leader again after a lost request, and not only the next server", () => {
+  const core = makeCore();
+  const heartbeat = { type: "accept", ballot: 100_001, sender: 1, first: 2, entries: [], commitIndex: 1 } as const;
+  const asked: number[] = [];
+  for (let beat = 1; beat <= 3; beat++) {
+    const now = beat * config.heartbeatMs;
+    core.step(now, { type: "request", request: beat, message: { ...heartbeat, seq: beat, readContext: 0 } });
+    for (const effect of core.takeEffects()) {
+      if (effect.type !== "send" || effect.message.type !== "learn") continue;
+      asked.push(effect.to);
+      core.step(now, { type: "unanswered", to: effect.to, seq: effect.message.seq });
+    }
+  }
+  expect(asked).toEqual([1, 1, 1]);
+});

@@ -113,7 +113,7 @@ export const memberChangeMutants: readonly Mutant[] = [
   ]),
   ofDriver("version-ignores-learners", "a version rises although a learner does not support it", [
     "service/server/member-ends.ts",
-    "votersOnly ? others",
-    "true ? others",
+    "filter(({ id }) => id !== log.id)",
+    "filter(({ id, isVoter }) => isVoter && id !== log.id)",
   ]),
 ];

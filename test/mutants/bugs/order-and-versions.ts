@@ -61,7 +61,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-rises-before-other-groups",
     bug: "a group that has removed an old node raises the cluster version while another group still has that node",
-    edits: [["service/server/upgrader.ts", "const next = hasUnpolledMembers ?", "const next = false ?"]],
+    edits: [["service/server/upgrader.ts", "cluster = hasUnpolledMembers ?", "cluster = false ?"]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
@@ -94,8 +94,8 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     edits: [
       [
         "service/server/upgrader.ts",
-        "commonClusterVersion(reports)",
-        "Math.max(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max))",
+        "Math.min(...reports.map(maxClusterOf))",
+        "Math.max(...reports.map(maxClusterOf))",
       ],
     ],
     sweep: 400,
@@ -113,9 +113,21 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     scripts: ["test/server/mypaxos/versions.test.ts"],
   },
   {
-    name: "store-rises-to-the-newest",
-    bug: "an embedded store rises further than its call needs",
-    edits: [["service/server/upgrader.ts", "Math.max(this.#wantedCluster, needed)", "CLUSTER_VERSION"]],
-    scripts: ["test/server/open-store/resting-version.test.ts"],
+    name: "version-never-rises",
+    bug: "the cluster version stays at the floor although every server supports the next one",
+    edits: [["service/server/upgrader.ts", "mayChooseCluster = haveAllAnswered ||", "mayChooseCluster = false ||"]],
+    sweep: 100,
+  },
+  {
+    name: "leader-serves-below-the-floor",
+    bug: "a leader proposes commands before its log has reached the lowest cluster version that serves",
+    edits: [
+      [
+        "service/server/floor.ts",
+        "!this.#isReached() && this.#isLeader()",
+        "false && this.#isReached() && this.#isLeader()",
+      ],
+    ],
+    sweep: 40,
   },
 ];

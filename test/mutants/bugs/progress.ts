@@ -63,6 +63,30 @@ export const progressMutants: readonly Mutant[] = [
     scripts: ["test/paxos/slow-links.test.ts"],
   },
   {
+    name: "paxos-follower-avoids-its-leader",
+    bug: "after one lost request, a learner asks the next server and not the leader that reports the values",
+    edits: [["paxos/core/learner.ts", "  state.learnFrom = source;", "  state.learnFrom ??= source;"]],
+    scripts: ["test/paxos/slow-links.test.ts"],
+  },
+  {
+    name: "paxos-silent-source-asked-forever",
+    bug: "a leader repeats an overdue request to the same server, which is cut off",
+    edits: [
+      [
+        "paxos/core/learner.ts",
+        "state.learnTimeouts++;\n    tryNextSource(state);",
+        "state.learnTimeouts++;\n    learnRequests.restartAt(learnRequests.offset);",
+      ],
+    ],
+    scripts: ["test/paxos/log-proposer.test.ts"],
+  },
+  {
+    name: "paxos-forgotten-values-asked-forever",
+    bug: "a leader never prepares anew, although no server still knows the instances that were reported as chosen",
+    edits: [["paxos/core/leader.ts", "if (isLearningStuck(state))", "if (false && isLearningStuck(state))"]],
+    scripts: ["test/paxos/log-proposer.test.ts"],
+  },
+  {
     name: "settings-crowd-out-a-write",
     bug: "the leader's periodic settings take the room for which a write has waited",
     edits: [

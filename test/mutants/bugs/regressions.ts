@@ -189,4 +189,48 @@ export const regressionMutants: readonly Mutant[] = [
     edits: [["tools/sweep/workload/steady-load.ts", "updateCuts?.();", ""]],
     scripts: ["test/tools/sweep/steady-load.test.ts"],
   },
+  {
+    name: "reverted-snapshot-with-its-term",
+    bug: "a snapshot is installed before the term that came with it is stored",
+    edits: [
+      [
+        "storage/storage.ts",
+        "await this.#append(writes, Infinity, snapshot.index);",
+        "await this.#append(writes.map((each) => ({ ...each, head: null })), Infinity, snapshot.index);",
+      ],
+    ],
+    scripts: ["test/storage/foreign-snapshots.test.ts"],
+  },
+  {
+    name: "reverted-stopped-watcher",
+    bug: "a simulated watcher that is stopped during a break watches again",
+    edits: [["tools/sweep/workload/watching.ts", "if (this.#isOver) return;\n      const watching", "const watching"]],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-only-member-hidden",
+    bug: "the sweep hides the only healed member from its clients",
+    edits: [["tools/sweep/cluster/hidden-leader.ts", "core.servers.length < 2", "core.servers.length < 0"]],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-wait-for-restore",
+    bug: "the sweep compares the state of a server that is still restoring a snapshot",
+    edits: [
+      ["tools/sweep/cluster/simulated-cluster.ts", "if (servers.some((kv) => kv?.isRestoring)) return false;", ""],
+    ],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-removed-old-server",
+    bug: "the sweep expects a removed server to hold the cluster version back",
+    edits: [
+      [
+        "tools/sweep/cluster/upgrades.ts",
+        "members?.some(({ id }) => id === each) ?? true",
+        "members !== null || each >= 0",
+      ],
+    ],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
 ];

@@ -50,14 +50,6 @@ export const shardMutants: readonly Mutant[] = [
     sweep: 1000,
   },
   {
-    name: "shard-live-below-version-3",
-    bug: "a move is live although a mover of release 0.2.0 may lead the map next",
-    edits: [["shards/mover/move.ts", 'supports(await map.clusterVersion(options), "liveMoves")', "true"]],
-    scenario: "shards",
-    sweep: 300,
-    scripts: ["test/shards/live-moves.test.ts"],
-  },
-  {
     name: "shard-stale-config-moves",
     bug: "a slow mover sends a shard to a group that has left",
     edits: [["shards/map.ts", "      unchanged(CONFIG_KEY, state),\n      [PAUSE_KEY", "      [PAUSE_KEY"]],
