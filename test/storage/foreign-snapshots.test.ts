@@ -36,21 +36,21 @@ test.each(["losePower", "killProcess"] as const)(
   "a snapshot is never installed without the term that came with it, wherever %s strikes",
   async (how) => {
     const outcomes = new Set<string>();
-    for (let operations = 1, hasCrashed = true; hasCrashed; operations++) {
+    for (let operations = 1; !outcomes.has("no crash"); operations++) {
       await inWorld(async (world) => {
         const storage = await world.open();
         await save(storage, { ...write(1, "a"), head: [4] });
-        hasCrashed = await new Promise<boolean>((resolve) => {
+        const hasCrashed = await new Promise<boolean>((resolve) => {
           world.machine.endLifeAfter(operations, how, () => resolve(true));
           storage.write(change({ head: [10], snapshot: snapshotAt(5), isForeign: true, cutFrom: 6 }), () =>
             resolve(false),
           );
         });
-        if (!hasCrashed) return;
+        if (!hasCrashed) return void outcomes.add("no crash");
         const { head, snapshot } = (await world.open()).load();
-        outcomes.add(snapshot === null ? "no snapshot" : `a snapshot in term ${head[0]}`);
+        outcomes.add(snapshot === null ? "no snapshot" : `a snapshot in term ${Number(head[0])}`);
       });
     }
-    expect([...outcomes]).toEqual(["no snapshot", "a snapshot in term 10"]);
+    expect([...outcomes]).toEqual(["no snapshot", "a snapshot in term 10", "no crash"]);
   },
 );
