@@ -137,44 +137,34 @@ test("groups with callbacks that 0.1 wrote are called for the same items", { tag
     ]);
 });
 
-test.each([1, 2])(
-  "only one of two transactions takes a key of 0.1, in cluster version %i",
-  { tags: "slow" },
-  async (maxClusterVersion) => {
-    const { dataDir, nodes, common } = await copyOf("raft");
-    const running = await Promise.all(
-      IDS.map((myid) => startNode({ ...common, nodes, myid, dataDir, maxClusterVersion })),
-    );
-    onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
-    const [node] = running as [KvNode];
-    await expect
-      .poll(() => running.map((each) => each.status().clusterVersion), { timeout: 20_000 })
-      .toEqual(IDS.map(() => maxClusterVersion));
-    const [voucher, other] = (await node.clerk.list("")).entries.filter(({ key }) => key !== "");
-    let readers = 0;
-    const take = (): Promise<boolean> =>
-      node.clerk.transaction(async (tx) => {
-        const found = await tx.entry(voucher!.key);
-        readers++;
-        await expect.poll(() => readers, { timeout: 20_000 }).toBeGreaterThan(1);
-        tx.delete(voucher!.key);
-        return found !== null;
-      });
-    expect((await Promise.all([take(), take()])).filter(Boolean)).toHaveLength(1);
-    if (maxClusterVersion === 1) return;
-    const { key, created, modified } = other!;
-    expect([created, modified]).toEqual([1, 1]);
-    const holds = async (field: "created" | "modified", revision: number): Promise<boolean> =>
-      (await node.clerk.compare([[key, field, "=", revision]], [])).ok;
-    expect(await Promise.all([holds("created", 0), holds("modified", 0), holds("modified", 1)])).toEqual([
-      false,
-      false,
-      true,
-    ]);
-    await node.clerk.put(key, "new");
-    expect(await Promise.all([holds("created", 1), holds("modified", 1)])).toEqual([true, false]);
-  },
-);
+test("only one of two transactions takes a key of 0.1", { tags: "slow" }, async () => {
+  const { dataDir, nodes, common } = await copyOf("raft");
+  const running = await Promise.all(IDS.map((myid) => startNode({ ...common, nodes, myid, dataDir })));
+  onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
+  const [node] = running as [KvNode];
+  const [voucher, other] = (await node.clerk.list("")).entries.filter(({ key }) => key !== "");
+  let readers = 0;
+  const take = (): Promise<boolean> =>
+    node.clerk.transaction(async (tx) => {
+      const found = await tx.entry(voucher!.key);
+      readers++;
+      await expect.poll(() => readers, { timeout: 20_000 }).toBeGreaterThan(1);
+      tx.delete(voucher!.key);
+      return found !== null;
+    });
+  expect((await Promise.all([take(), take()])).filter(Boolean)).toHaveLength(1);
+  const { key, created, modified } = other!;
+  expect([created, modified]).toEqual([1, 1]);
+  const holds = async (field: "created" | "modified", revision: number): Promise<boolean> =>
+    (await node.clerk.compare([[key, field, "=", revision]], [])).ok;
+  expect(await Promise.all([holds("created", 0), holds("modified", 0), holds("modified", 1)])).toEqual([
+    false,
+    false,
+    true,
+  ]);
+  await node.clerk.put(key, "new");
+  expect(await Promise.all([holds("created", 1), holds("modified", 1)])).toEqual([true, false]);
+});
 
 test.each(["raft", "paxos"] as const)(
   "a cluster that 0.1 wrote on %s serves what it held",

@@ -75,12 +75,14 @@ test.each(FIXTURES.filter(({ kind }) => kind !== "damaged-text"))(
 
 const CLUSTERS = fixturesOf("cluster-raft", "cluster-paxos", "held", "members", "callbacks");
 
-test.each(CLUSTERS)("$name opens whole while a node is dead", (fixture) =>
+test.each(CLUSTERS)("$name rises and opens whole while a node is dead", (fixture) =>
   forEachImage(fixture, async (image) => {
     // The first node has a snapshot, and the last one has the whole log.
     for (const dead of [0, 2]) {
       await StoredWorld.run(image, async (world) => {
-        await world.start(world.machines.toSpliced(dead, 1));
+        const living = world.machines.toSpliced(dead, 1);
+        await world.start(living);
+        await world.until(() => living.every(({ isUpgraded }) => isUpgraded));
         await expectAnswers(world);
         await world.start();
         await world.untilUpgraded();

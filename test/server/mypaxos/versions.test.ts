@@ -3,13 +3,13 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { CallbackMachine, type BatchResults, type Command } from "../../../server/mypaxos/callback.js";
-import { CLUSTER_VERSION } from "../../../service/internal.js";
+import { Internal } from "../../../runtime/index.js";
+import { NO_LIMITS } from "../../../service/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { bytesOf, textOf } from "./virtual-group.js";
 
 const GROUP = "group-1";
-const HELD = { maxClusterVersion: 5 };
 
 /** A counter whose result is its own state, with the count in a field, in an array and in bytes. */
 function counter() {
@@ -27,14 +27,12 @@ function counter() {
 }
 
 /** Starts or restarts a node with a fresh counter. */
-async function start(cluster: NodeCluster, id: number, settings = {}): Promise<void> {
+async function start(cluster: NodeCluster, id: number): Promise<void> {
   if (cluster.running.some((node) => node.id === id)) cluster.crash(id);
-  await cluster.start(id, { stateMachines: { [GROUP]: new CallbackMachine(1, counter()) }, ...settings });
+  await cluster.start(id, { stateMachines: { [GROUP]: new CallbackMachine(1, counter()) } });
 }
 
 const groupOf = (cluster: NodeCluster, id: number) => cluster.node(id).status().groups[GROUP]!;
-const untilVersion = (cluster: NodeCluster, version: number) =>
-  cluster.until(() => cluster.running.every(({ id }) => groupOf(cluster, id).clusterVersion === version));
 
 /** Submits a batch of two items on the group's leader, and expects the counter's states at these counts. */
 async function expectBatch(cluster: NodeCluster, counts: readonly number[]): Promise<void> {
@@ -64,32 +62,23 @@ describe.each([
   );
 
   test(
-    "are the last item's while one node holds version 5, and copies once the group has risen without a call",
+    "are copies after a restart from a snapshot",
     story(async (cluster) => {
-      await Promise.all(cluster.ids.map((id) => start(cluster, id, HELD)));
-      await expectBatch(cluster, [2, 2]);
-      for (const id of [1, 2]) await start(cluster, id);
-      await cluster.runtime.clock.sleep(5000);
-      await expectBatch(cluster, [4, 4]);
-      await start(cluster, 3);
-      await untilVersion(cluster, CLUSTER_VERSION);
-      await expectBatch(cluster, [5, 6]);
-    }),
-  );
-
-  test.each([
-    [5, [4, 4]],
-    [6, [3, 4]],
-  ])("follow version %i of a restored snapshot, whatever the nodes hold", (maxClusterVersion, counts) =>
-    story(async (cluster) => {
-      await Promise.all(cluster.ids.map((id) => start(cluster, id, { maxClusterVersion })));
-      await (await cluster.leader(GROUP)).rsm(GROUP).submit([bytesOf("a"), bytesOf("b")]);
-      await untilVersion(cluster, maxClusterVersion);
+      await Promise.all(cluster.ids.map((id) => start(cluster, id)));
+      await expectBatch(cluster, [1, 2]);
+      await cluster.runtime.clock.sleep(1000);
       for (const node of cluster.running) await node.snapshot(GROUP);
       await cluster.runtime.clock.sleep(1000);
-      for (const id of cluster.ids) await start(cluster, id, HELD);
+      for (const id of cluster.ids) await start(cluster, id);
       for (const id of cluster.ids) expect(groupOf(cluster, id).snapshotIndex).toBeGreaterThan(0);
-      await expectBatch(cluster, counts);
-    })(),
+      await expectBatch(cluster, [3, 4]);
+    }),
   );
+});
+
+test("the replay of a log at version 5 gives each item the last item's result, as the release did that wrote it", () => {
+  const machine = new CallbackMachine(1, counter());
+  machine[Internal.onClusterVersion](5);
+  const results = machine.apply([bytesOf("a"), bytesOf("b")], { index: 2, term: 1, rules: 1, limits: NO_LIMITS });
+  expect(results).toMatchObject([[{ count: 2 }], [{ count: 2 }]]);
 });

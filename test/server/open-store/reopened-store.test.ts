@@ -48,22 +48,23 @@ test(
   }),
 );
 
-test.each([1, 2, 3])("the leases and locks of a dead run end, and nothing else (cluster version %i)", (version) =>
+test(
+  "the leases and locks of a dead run end, and nothing else",
   story(async ({ clock, disk, open }) => {
     const ttlMs = 60_000;
-    const dead = await open({ maxClusterVersion: version });
+    const dead = await open();
     await dead.lock("import", { ttlMs });
     await dead.put("leased", "", { lease: await dead.lease({ ttlMs }) });
     await dead.put("ttl", "", { ttlMs });
     dead.every("job", 100, () => {}, { ttlMs, onError: () => {} });
     await clock.sleep(300);
     disk.losePower();
-    await using kv = await open({ maxClusterVersion: version });
+    await using kv = await open();
     const keys = (await kv.list("")).entries.map(({ key }) => key).filter((key) => !key.includes(".clock"));
     expect(keys).toEqual(["every/job/.last", "every/job/.schedule", "ttl"]);
     expect(await kv.tryLock("import")).not.toBeNull();
     expect(await kv.tryLock("import")).toBeNull();
-  })(),
+  }),
 );
 
 test(

@@ -6,29 +6,32 @@ import { KvStore } from "../../../kvraft/internal.js";
 import { decode, encode } from "../../../runtime/index.js";
 import { RELEASE } from "../../../server/config/release.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { setUser, UserStore } from "../../../server/users/users.js";
+import { UserStore } from "../../../server/users/users.js";
 import {
   Client,
   CLUSTER_VERSION,
   EntryKind,
   NO_LIMITS,
   Sessions,
+  TEST_CLUSTER_VERSION,
   type StateMachine,
 } from "../../../service/internal.js";
 import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
+import { runNextRelease } from "../../harness/sim/next-release.js";
 import { beginWithout, withNodes } from "../../harness/sim/node-story.js";
 
-const HELD = { maxClusterVersion: 1 };
-const A_YEAR = { ttlMs: 365 * 86_400_000 };
+const HELD = { maxClusterVersion: CLUSTER_VERSION };
 const TOO_LOW = { code: "VERSION_TOO_LOW", maybeApplied: false };
 
 const versionsOf = (cluster: NodeCluster) => cluster.running.map((node) => node.status().clusterVersion);
 const untilNewest = (cluster: NodeCluster) =>
-  cluster.until(() => versionsOf(cluster).every((version) => version === CLUSTER_VERSION));
+  cluster.until(() => versionsOf(cluster).every((version) => version === TEST_CLUSTER_VERSION));
 const wait = (cluster: NodeCluster) => cluster.runtime.clock.sleep(10_000);
+const notesOf = async (cluster: NodeCluster) =>
+  findingsOf(healthOf(await cluster.connect().status())).map(({ text }) => text);
 
 async function restart(cluster: NodeCluster, id: number, settings = {}): Promise<void> {
   cluster.crash(id);
@@ -40,45 +43,39 @@ test("the release is the version of the package", () => {
 });
 
 describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
-  const story = (tell: (cluster: NodeCluster) => Promise<void>) => () => withNodes(tell, { settings: { engine } });
+  const story = (tell: (cluster: NodeCluster) => Promise<void>) => () => {
+    runNextRelease();
+    return withNodes(tell, { settings: { engine } });
+  };
 
-  test("every group of a new cluster that is held at version 2 has its newest rules, with one node down", () =>
-    withNodes(async (cluster) => {
+  test(
+    "every group of a new cluster that is held has its newest rules, with one node down",
+    story(async (cluster) => {
       const names = ["a", "b", "c", "d"];
       const each = (make) => Object.fromEntries(names.map((name) => [name, make()]));
       const machine = () => ({ apply: () => 1, query: () => 1, snapshot: () => [], restore: () => {} });
       await beginWithout(cluster, 3, (id) => {
         const groups = { stateMachines: each(machine), groupSettings: each(() => ({ rules: 2 })) };
-        return cluster.start(id, { engine, maxClusterVersion: 2, ...groups });
+        return cluster.start(id, { ...HELD, ...groups });
       });
       await wait(cluster);
-      expect(cluster.node(1).status()).toMatchObject({ clusterVersion: 2, groups: each(() => ({ rules: 2 })) });
-    }));
+      expect(cluster.node(1).status()).toMatchObject({
+        clusterVersion: CLUSTER_VERSION,
+        groups: each(() => ({ rules: 2 })),
+      });
+    }),
+  );
 
   test(
     "is the newest in a new cluster from its first call, with one node down",
     story(async (cluster) => {
       await beginWithout(cluster, 3);
-      await cluster.connect().clerk.put("k", "v", A_YEAR);
+      await cluster.connect().clerk.put("k", "v");
+      expect((await cluster.leader()).status().groups["kv"]).toMatchObject({ clusterVersion: TEST_CLUSTER_VERSION });
       await untilNewest(cluster);
       const metrics = await cluster.node(1).metrics();
-      expect(metrics).toContain(`\nkvraft_cluster_version ${CLUSTER_VERSION}\n`);
+      expect(metrics).toContain(`\nkvraft_cluster_version ${TEST_CLUSTER_VERSION}\n`);
       expect(metrics).toContain(`\nkvraft_build_info{release="${RELEASE}"} 1\n`);
-    }),
-  );
-
-  test(
-    "is no reason for a node that has yet to catch up to refuse a change of a user",
-    story(async (cluster) => {
-      await beginWithout(cluster, 3);
-      await cluster.connect().users.set("web");
-      const web = (await cluster.node(1).users()).find(({ name }) => name === "web")!;
-      // The record names the key that has signed its secret, which takes cluster version 3.
-      expect(web.nodesKey).toBeDefined();
-      const late = await cluster.start(3);
-      expect(late.status().clusterVersion).toBe(1);
-      expect(await late.changeUsers(setUser({ ...web, read: ["app/"] }))).toBe(true);
-      expect(await cluster.node(1).users()).toContainEqual({ ...web, read: ["app/"] });
     }),
   );
 
@@ -90,40 +87,24 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
       await clerk.put("k", "v");
       for (const id of [1, 2]) await restart(cluster, id);
       await wait(cluster);
-      expect(versionsOf(cluster)).toEqual([1, 1, 1]);
-      // The log of the group "users" is still empty, which must not pass for a new cluster.
+      expect(versionsOf(cluster)).toEqual(cluster.ids.map(() => CLUSTER_VERSION));
+      expect(await notesOf(cluster)).toContain(
+        "node 3 holds the cluster version at 6, because of its setting maxClusterVersion",
+      );
       cluster.crash(3);
       await wait(cluster);
       const groups = cluster.running.flatMap((node) => Object.values(node.status().groups));
-      expect(groups.map(({ clusterVersion }) => clusterVersion)).toEqual([1, 1, 1, 1]);
+      expect(groups.map(({ clusterVersion }) => clusterVersion)).toEqual([6, 6, 6, 6]);
       await cluster.start(3);
       await untilNewest(cluster);
       for (const node of cluster.running) await node.snapshot("kv");
       for (const id of cluster.ids) await restart(cluster, id, HELD);
-      await clerk.put("k", "v", A_YEAR);
+      await clerk.put("k", "v");
       await untilNewest(cluster);
-      const notes = findingsOf(healthOf(await cluster.connect().status())).map(({ text }) => text);
-      expect(notes).toContainEqual(expect.stringContaining("node 3: maxClusterVersion 1 has no effect"));
+      expect(await notesOf(cluster)).toContainEqual(
+        expect.stringContaining("node 3: maxClusterVersion 6 has no effect"),
+      );
       expect(cluster.failures).toEqual([]);
-    }),
-  );
-
-  test(
-    "fails only the calls that need a higher one, and says why",
-    story(async (cluster) => {
-      await Promise.all([cluster.start(1), cluster.start(2), cluster.start(3, HELD)]);
-      const { clerk } = cluster.connect();
-      const calls = [clerk.put("a", "1"), clerk.put("b", "1", A_YEAR), clerk.lease(A_YEAR), clerk.put("c", "1")];
-      const message = expect.stringMatching(/needs cluster version 2, but version 1 is in force; upgrade/);
-      expect(await Promise.allSettled(calls)).toMatchObject([
-        { status: "fulfilled" },
-        { reason: { ...TOO_LOW, message } },
-        { reason: TOO_LOW },
-        { status: "fulfilled" },
-      ]);
-      await restart(cluster, 3);
-      await untilNewest(cluster);
-      await clerk.put("b", "1", A_YEAR);
     }),
   );
 
@@ -134,7 +115,8 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
       await untilNewest(cluster);
       cluster.crash(3);
       for (const id of [1, 2]) await restart(cluster, id, { groups: ["kv", "more"] });
-      await cluster.node(1).clerkOf("more").put("k", "v", A_YEAR);
+      await cluster.node(1).clerkOf("more").put("k", "v");
+      expect((await cluster.leader("more")).status().groups["more"]!.clusterVersion).toBe(TEST_CLUSTER_VERSION);
     }),
   );
 });
