@@ -72,7 +72,7 @@ export class FastifySaves {
     const leftMs = ttlOf(session, this.#defaultTtlMs);
     let entry = await this.#read(keys, save);
 
-    // Below cluster version 3 a read does not show the TTL, so the stored cookie must hold the new expiry.
+    // If the read shows no TTL, the stored cookie must hold the new expiry.
     const isRenewal = entry.remainingMs !== undefined && !save.followsOwnSave && isUnchanged(entry, session);
     if (isRenewal && this.#minRenewalMs > 0 && !needsRenewal(entry, leftMs, this.#minRenewalMs)) return;
     const isNewest = save.sequence > (this.#newestChanges.get(save.id)?.sequence ?? 0);

@@ -7,7 +7,7 @@
 //   sessions/abc/%destroyed   its marker
 //
 // Both keys have the same folder, so one `compare` covers them in a sharded store too. No name maps to a marker's key
-// (prefixed-keys.ts), so `all`, `length` and `clear` skip markers, also in a release that does not know them.
+// (prefixed-keys.ts), so `all`, `length` and `clear` skip markers.
 //
 // A program's wrapper may change the keys or values of `put`, `delete` and `entry`, and `compare` would bypass it. So
 // a wrapped Clerk writes first, and takes the write back if it then finds a marker. Its reads look for the marker too,

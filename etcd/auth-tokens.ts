@@ -4,7 +4,6 @@
 // A user's token is the user's own signature of its name and role, made at the login. It does not depend on the nodes'
 // secret, so it outlives a change of that secret, and a holder of that secret cannot forge it. The other tokens are an
 // HMAC of name, role and verifier (the public key of the user's secret), under a key derived from the nodes' secret.
-// Users get such a token too while a node of release 0.2.0 may have to check it.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
 
@@ -13,8 +12,7 @@ import { deriveKey, isSignedStatement, signStatement, type Secret } from "../tra
 import type { AuthUser } from "./auth-host.js";
 
 /** A token starts with a letter that says which secret its holder has shown. */
-export const TokenKind = { nodeSecret: "n", clientSecret: "c", userSecret: "u", signed: "s" } as const;
-type UserKind = typeof TokenKind.clientSecret | typeof TokenKind.userSecret;
+export const TokenKind = { nodeSecret: "n", clientSecret: "c", signed: "s" } as const;
 
 /** A token is its kind's letter, an HMAC or a signature in base64, and then the user's name, which starts here. */
 const NAME_OFFSET = 44;
@@ -34,20 +32,23 @@ export function isToken(token: string, expected: Buffer): boolean {
 export class Tokens {
   /** The token of the cluster's owner, the caller that has logged in with the nodes' secret itself. */
   readonly ofOwner: Buffer;
-  readonly #keys: Readonly<Record<UserKind, Buffer>>;
+  readonly #clientKey: Buffer;
   /** The tokens of the current user records, so that a call costs no HMAC. */
-  readonly #cache = { c: new WeakMap<AuthUser, Buffer>(), u: new WeakMap<AuthUser, Buffer>() };
+  readonly #cache = new WeakMap<AuthUser, Buffer>();
 
   constructor(secret: Secret, clusterId: string) {
     const purpose = `the etcd tokens of cluster ${clusterId}`;
-    this.#keys = { c: deriveKey(secret, purpose, true), u: deriveKey(secret, purpose) };
-    this.ofOwner = sign(this.#keys.u, TokenKind.nodeSecret, { name: "", role: "operator", verifier: null });
+    this.#clientKey = deriveKey(secret, purpose, true);
+    this.ofOwner = sign(deriveKey(secret, purpose), TokenKind.nodeSecret, {
+      name: "",
+      role: "operator",
+      verifier: null,
+    });
   }
 
-  of(kind: UserKind, user: AuthUser): Buffer {
-    let token = this.#cache[kind].get(user);
-    if (token === undefined) this.#cache[kind].set(user, (token = sign(this.#keys[kind], kind, user)));
-    return token;
+  /** Returns the token of a user that has logged in with the client secret. */
+  ofClient(user: AuthUser): Buffer {
+    return getOrMake(this.#cache, user, () => sign(this.#clientKey, TokenKind.clientSecret, user));
   }
 }
 

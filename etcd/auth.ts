@@ -5,7 +5,7 @@
 //
 //   name       password            the caller becomes                                   kind of token
 //   "root"     the node secret     the cluster's owner, who has every right             nodeSecret
-//   its own    a user's secret     that user                                            signed, or else userSecret
+//   its own    a user's secret     that user                                            signed
 //   "default"  the client secret   the user that its certificate names, or the default  clientSecret
 //
 // The cluster stores no user's secret, but only its *verifier*, the public key of that secret.
@@ -21,7 +21,6 @@ import type { X509Certificate } from "node:crypto";
 import { getOrMake, Shares, timeOfDay } from "../runtime/index.js";
 import { clientNamesOf, clientOf, DEFAULT_USER, nodeIdsIn, parseUserSecret, Passwords } from "../transport/index.js";
 import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
-import { supports } from "../service/internal.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, SignedTokens, TokenKind, Tokens } from "./auth-tokens.js";
 import { Confirmation } from "./confirmation.js";
@@ -44,7 +43,7 @@ const VERIFY_INTERVAL_MS = 10;
 const MAX_WAITING_LOGINS = 256;
 
 /** The kinds of token that stand for a user, and not for the owner. A token's first letter is its kind. */
-const USER_TOKEN_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.userSecret, TokenKind.signed]);
+const USER_TOKEN_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.signed]);
 
 /** The owner holds the node secret, or in a cluster without a secret a node's certificate. It has every right. */
 const OWNER: Identity = { user: null };
@@ -227,22 +226,15 @@ class Authenticator {
     if (kind === TokenKind.clientSecret) {
       const client = this.#clientOf(certificate);
       if (client instanceof Refusal) return client;
-      const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.of(kind, client.user)));
+      const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.ofClient(client.user)));
       return accepted ? { ...client, secret: accepted.secret } : outdatedToken(client.user);
     }
 
-    // A login with a user's secret gives one of two kinds: a token that the user has signed, or an HMAC token.
-    if (kind !== TokenKind.userSecret && kind !== TokenKind.signed) return new Refusal("the token is malformed");
+    if (kind !== TokenKind.signed) return new Refusal("the token is malformed");
     const user = this.#users.find(nameInToken(token));
     if (user === undefined) return this.#noSuchUser(nameInToken(token));
-    if (kind === TokenKind.signed) {
-      const verifier = this.#verifiersOf(user).find((each) => this.#signed.isValid(token, user, each));
-      return verifier ? { user, verifier } : outdatedToken(user);
-    }
-
-    // Only the HMAC token is left (`TokenKind.userSecret`).
-    const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.of(kind, user)));
-    return accepted ? { user, secret: accepted.secret } : outdatedToken(user);
+    const verifier = this.#verifiersOf(user).find((each) => this.#signed.isValid(token, user, each));
+    return verifier ? { user, verifier } : outdatedToken(user);
   }
 
   /** Identifies a caller that has no token. */
@@ -314,7 +306,7 @@ class Authenticator {
     const client = this.#clientOf(certificate);
     if (client instanceof Refusal) return client;
     const { user } = client;
-    if (name === DEFAULT_USER || name === user.name) return { user, token: tokens.of(TokenKind.clientSecret, user) };
+    if (name === DEFAULT_USER || name === user.name) return { user, token: tokens.ofClient(user) };
     return new Refusal("the clients' secret logs in only as default, or as the user of the certificate", user.name);
   }
 
@@ -339,12 +331,7 @@ class Authenticator {
     if (user === undefined) return this.#noSuchUser(name);
     if (verifier === undefined) return new Refusal("the password is not the user's present secret", name);
 
-    // Nodes of an older cluster version may be unable to check a signed token, so the user then gets an HMAC token.
-    // But an HMAC token stands for the user's current secret, so a login with its previous secret is always signed.
-    const canAllNodesCheck = supports(this.#replica.server.versions.cluster, "userDetails");
-    const isPreviousSecret = verifier !== user.verifier;
-    if (canAllNodesCheck || isPreviousSecret) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
-    return { user, token: (this.#acceptedSecrets[0] as AcceptedSecret).tokens.of(TokenKind.userSecret, user) };
+    return { user, token: this.#signed.issue(user, verifier, secret.seed) };
   }
 
   /** A null user is the owner. */

@@ -3,7 +3,6 @@
 
 import { maxBytesOf, QueryKind } from "../kvraft/internal.js";
 import { hashString, KvraftError, poll, withDeadline } from "../runtime/index.js";
-import { supports } from "../service/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
 import { REQUEST_TIMEOUT_MS, type Replica } from "./replica.js";
@@ -141,7 +140,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
 
   /** Asks the leader for its read index. Unlike a read, this writes nothing to an empty store. */
   const checkHealth = async (): Promise<boolean> => {
-    if (replica.leader === null || !supports(server.versions.cluster, "etcdApi")) return false;
+    if (replica.leader === null) return false;
     const answered = withDeadline(clock, "health", PROBE_DEADLINE, replica.query([QueryKind.readIndex]));
     return answered.then(
       () => server.isCaughtUp && host.isReady?.() !== false,

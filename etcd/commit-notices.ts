@@ -8,7 +8,6 @@
 import type { TimerHandle } from "../runtime/index.js";
 import { reportTo, type Logger } from "../transport/index.js";
 import { QueryKind } from "../kvraft/internal.js";
-import { supports } from "../service/internal.js";
 import { EtcdError } from "./errors.js";
 import type { Replica } from "./replica.js";
 
@@ -56,10 +55,10 @@ export class CommitNotices {
 
   #renew(): void {
     const replica = this.#replica;
-    const { raft, versions } = replica.server;
+    const { raft } = replica.server;
     this.#wasUsed = false;
     this.#renewIn(RENEW_MS);
-    if (replica.leader === null || raft.getState().isLeader || !supports(versions.cluster, "etcdApi")) return;
+    if (replica.leader === null || raft.getState().isLeader) return;
     // This sends the bare query, because the read barrier (`Replica.linearize`) would also write to an empty store. The
     // next renewal makes up for a failure.
     replica.query([QueryKind.readIndex]).catch((error: unknown) => {

@@ -20,7 +20,7 @@ import {
   Refused,
 } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVReplica, KvStore, Query, StoreClient } from "../kvraft/internal.js";
-import { endEarly, supports, type Call as ClientCall } from "../service/internal.js";
+import { endEarly, type Call as ClientCall } from "../service/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
@@ -242,8 +242,6 @@ export class Replica {
   }
 
   async #passBarrier(): Promise<void> {
-    // The store must be initialized first. In a cluster whose version is too old for etcd's API (version 1), that write
-    // fails with an error that gives the reason, whereas the leader may not even know the ReadIndex query.
     if (!this.#isInitialized) await this.#initializeStore();
     await this.#untilReadIndexApplied();
   }
@@ -318,9 +316,9 @@ export class Replica {
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
   }
 
-  /** Whether the store has a revision, and its cluster version supports etcd's API. */
+  /** Whether the store has a revision, and this replica may serve it. */
   get #isInitialized(): boolean {
-    return this.store.revision > 0 && supports(this.server.versions.cluster, "etcdApi");
+    return this.store.revision > 0 && this.server.isServing;
   }
 
   /**

@@ -149,7 +149,7 @@ test("a save follows the cookie: a new expiry changes only the TTL, and a past o
     expect(await get("id")).toBeNull();
   }));
 
-test("if reads show no TTL, as on an old cluster, a renewal stores the cookie's expiry", () =>
+test("if reads show no TTL, a renewal stores the cookie's expiry", () =>
   withSlowSyncs(async ({ clerk }) => {
     const now = vi.spyOn(wallClock, "now").mockReturnValue(0);
     onTestFinished(() => now.mockRestore());

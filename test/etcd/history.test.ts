@@ -115,18 +115,6 @@ describe("with the etcd port, the history", () => {
       { nodes: 1 },
     ));
 
-  test("is limited in a snapshot that release 0.2.0 may read", () =>
-    withNodes(
-      async (cluster) => {
-        const { port, write, historyBytes } = await scene(cluster, { maxClusterVersion: 2 });
-        await write(50);
-        await port().defragment({}, callOf());
-        expect(historyBytes()).toBeGreaterThan(3 * LIMIT);
-        expect(kvOf(cluster, 1).snapshotBytes).toBeLessThan(LIMIT + 2 * VALUE.length);
-      },
-      { nodes: 1 },
-    ));
-
   test("does not keep out a node with less memory, which restores what fits and has the same hashes", () =>
     withNodes(
       async (cluster) => {
