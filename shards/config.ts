@@ -66,8 +66,7 @@ const configFields = requiredFields({
 });
 
 /**
- * Returns a group as the map stores it. The map keeps `clusterIdentity` under a separate key, because release 0.2.0
- * does not know that field, and would refuse a configuration that has it.
+ * Returns a group as the map stores it. The map keeps `clusterIdentity` under a separate key.
  */
 export function withoutIdentity(group: ShardGroup): ShardGroup {
   const { clusterIdentity, ...stored } = group;

@@ -23,7 +23,7 @@ export { describeMapWrite, describeStep, mapWriteOf } from "./server/describe.js
 export { GroupStore } from "./server/group-store.js";
 export { highestNumberIn, outlineOf, SavedStore, type NewStore, type SavedGroup } from "./server/rebase.js";
 export { NodeShardServer } from "./server/server.js";
-export { countedBy, sizesOf, type ShardSizes } from "./sizes.js";
+export { sizesOf, type ShardSizes } from "./sizes.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
 export { EnrollAt, ExportQueryAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";

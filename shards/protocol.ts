@@ -1,5 +1,4 @@
-// The protocol of a sharded store: the commands and queries that a key/value group takes in addition to its own. They
-// need cluster version 2. The cluster version is the feature level that all servers of a group have agreed on.
+// The protocol of a sharded store: the commands and queries that a key/value group takes in addition to its own.
 //
 // A shard's *epoch* numbers its periods of ownership (map.ts). There are three sorts of calls:
 //
@@ -14,7 +13,6 @@
 import { isBytes, isCount } from "../runtime/index.js";
 import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
-import { SINCE } from "../service/internal.js";
 import { MAX_SHARDS } from "./config.js";
 
 export const ShardKind = {
@@ -32,7 +30,7 @@ export const ShardKind = {
 } as const;
 
 /**
- * The commands that only a leader itself logs, from cluster version 4 on. They change no data. They go through the log
+ * The commands that only a leader itself logs. They change no data. They go through the log
  * so that every replica acts on them at the same entry.
  */
 export const RepairKind = { digest: 30, recall: 31 } as const;
@@ -81,8 +79,8 @@ export const RoutedAt = { shard: 1, epoch: 2, inner: 3 } as const;
  * bytes, because replicas keep different amounts of past revisions. So a target takes the parts of one export only.
  * Another export replaces it only from offset 0, and with a higher `attempt`.
  *
- * The last two fields need cluster version 3. `checksum` is the CRC-32 of the export up to the end of this part. With
- * `isLive`, the last part leaves the shard "installed", and it serves only after `activate`.
+ * Entries from before cluster version 3 lack the last two fields. `checksum` is the CRC-32 of the export up to the end
+ * of this part. With `isLive`, the last part leaves the shard "installed", and it serves only after `activate`.
  */
 export type Install = readonly [
   kind: typeof ShardKind.install,
@@ -117,12 +115,12 @@ export type AdminCommand =
   /** Ends all reads, writes, keep-alives and expiries of a shard at this epoch, forever. */
   | readonly [kind: typeof ShardKind.freeze, member: Member, shard: number, epoch: number]
   | Install
-  /** Makes a shard that is installed at this epoch serve. It needs cluster version 3. */
+  /** Makes a shard that is installed at this epoch serve. */
   | readonly [kind: typeof ShardKind.activate, member: Member, shard: number, epoch: number]
-  /** Makes a shard that is serving or frozen at this epoch serve at `resumedEpoch`. It needs cluster version 3. */
+  /** Makes a shard that is serving or frozen at this epoch serve at `resumedEpoch`. */
   | readonly [kind: typeof ShardKind.resume, member: Member, shard: number, epoch: number]
   /**
-   * Deletes a frozen shard, or from cluster version 3 on the copy of a cancelled move. The group keeps the epoch
+   * Deletes a frozen shard, or the copy of a cancelled move. The group keeps the epoch
    * forever.
    */
   | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
@@ -136,15 +134,14 @@ export type ShardCommand = Routed<WriteOp> | AdminCommand;
 export type ShardQuery =
   | Routed<Query | StreamQuery>
   /**
-   * Reserves disk space for a shard that will arrive at this epoch, and returns whether it fits. It needs cluster
-   * version 4.
+   * Reserves disk space for a shard that will arrive at this epoch, and returns whether it fits.
    */
   | readonly [kind: typeof ShardKind.claim, shard: number, epoch: number, bytes: number]
   /** Returns a `GroupReport`. */
   | readonly [kind: typeof ShardKind.report]
   /**
-   * Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. With `needsVote`, which
-   * needs version 4, a majority of the group's replicas must confirm the export before its last part.
+   * Returns an `ExportPart` of a frozen or serving shard. With `needsVote`, a majority of the group's replicas must
+   * confirm the export before its last part.
    */
   | readonly [
       kind: typeof ShardKind.export,
@@ -190,14 +187,14 @@ export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 export type InstallResult = Outcome | number;
 
 /**
- * The checksums are the CRC-32 of the export up to the start and up to the end of the part. Release 0.2.0 sends none.
+ * The checksums are the CRC-32 of the export up to the start and up to the end of the part.
  * Only a frozen shard has a last part.
  */
 export type ExportPart = readonly [
   source: string,
   bytes: Uint8Array,
   isLast: boolean,
-  checksums?: readonly [before: number, after: number],
+  checksums: readonly [before: number, after: number],
 ];
 export const ExportPartAt = { source: 0, bytes: 1, isLast: 2, checksums: 3 } as const;
 
@@ -219,12 +216,7 @@ export interface ShardReport {
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
   /**
-   * A move may cross cluster versions, and from version 4 on a group packs its keys more tightly. So a report for the
-   * mover has two sets of sizes: these for version 4 or later, and `bytes` and `heapBytes` above for earlier versions.
-   */
-  readonly packed?: { readonly bytes: number; readonly heapBytes: number };
-  /**
-   * The size of the shard's history (its past revisions), which moves with the shard. Releases before 0.4.0 omit it.
+   * The size of the shard's history (its past revisions), which moves with the shard.
    */
   readonly historyBytes?: number;
   /** The shard's revision. It rises by one with each write, so two reports give the write rate. */
@@ -249,16 +241,15 @@ export interface GroupReport {
   /** The capacity that is left on V8's heap, if that has a limit of its own. */
   readonly freeHeapBytes?: number;
   /**
-   * How many more bytes of state the disks of a majority can take, if they have a fixed size. Releases before 0.4.0
-   * omit it.
+   * How many more bytes of state the disks of a majority can take, if they have a fixed size.
    */
   readonly freeDiskBytes?: number;
   /** Set while the group refuses writes, and so installs, for lack of disk space. */
   readonly isDiskFull?: true;
   /** The largest part that the group's log takes. */
   readonly partBytes: number;
-  /** The cluster version in force. Release 0.2.0 does not report it. */
-  readonly clusterVersion?: number;
+  /** The cluster version in force. */
+  readonly clusterVersion: number;
   readonly shards: readonly ShardReport[];
 }
 
@@ -267,16 +258,9 @@ export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
   return typeof what !== "string" && isShardKind((what as ShardCommand)[0]);
 }
 
-/**
- * Returns the cluster version that a validated command of this file needs, or 0 if every group with shards accepts it.
- */
-export function minVersionOfShardCommand(command: ShardCommand): number {
-  if (command[0] === ShardKind.routed) {
-    const version = minClusterVersion(command[RoutedAt.inner]);
-    return version > SINCE.shards ? version : 0;
-  }
-  if (command[0] === ShardKind.install) return command[InstallAt.checksum] === undefined ? 0 : SINCE.transferChecksums;
-  return command[0] === ShardKind.activate || command[0] === ShardKind.resume ? SINCE.liveMoves : 0;
+/** Returns the cluster version that a validated command needs, whether it is one of this file or a plain write. */
+export function minVersionOfShardCommand(command: ShardCommand | WriteOp): number {
+  return minClusterVersion((command[0] === ShardKind.routed ? command[RoutedAt.inner] : command) as WriteOp);
 }
 
 const MAX_TEXT_LENGTH = 4096;

@@ -3,7 +3,7 @@
 // `shards.status` returns it. The rates of reads and writes come from the difference between the rounds. A shard's
 // `owner` is the group that the map assigns it to.
 
-import { countedBy, lostGroupAdvice, isHalfAbandoned, targetOf } from "../../shards/internal.js";
+import { lostGroupAdvice, isHalfAbandoned, targetOf } from "../../shards/internal.js";
 import type { GroupSample, Placement, ShardMapState, ShardReport } from "../../shards/internal.js";
 
 /** Sizes and rates. Each is null if the group has not replied, and the rates are also null if `sampleMs` is 0. */
@@ -115,9 +115,7 @@ export function statusOf(
 /** Returns what a shard's owner has reported about it in one round. */
 function reportOn({ shard, owner, epoch }: Placement, samples: readonly GroupSample[]): ShardReport | undefined {
   const { report } = samples.find(({ group }) => group.name === owner?.name) ?? {};
-  const found = report?.shards.find((each) => each.shard === shard && each.epoch === epoch && each.state !== "gone");
-  // A shard's size in bytes depends on the storage format. `countedBy` takes that of the group's cluster version.
-  return found && countedBy(report ?? undefined, found);
+  return report?.shards.find((each) => each.shard === shard && each.epoch === epoch && each.state !== "gone");
 }
 
 /** Returns a shard's sizes from its newest report, and its rates from the difference between two reports. */

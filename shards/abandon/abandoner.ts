@@ -235,7 +235,7 @@ export class Abandoner {
   /** Copies a shard to the group `to`. Returns false if the copy was interrupted, or that group has a newer copy. */
   async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: ReadPart): Promise<boolean> {
     // Enrolling makes the group a member of this store, unless it is one, and returns its report.
-    const { shards, partBytes, clusterVersion = 0 } = await this.#links.enroll(state, to, this.#groupOptions);
+    const { shards, partBytes } = await this.#links.enroll(state, to, this.#groupOptions);
     const member: Member = [state.store.id, to.name];
 
     const old = shards.find((each) => each.shard === shard);
@@ -246,7 +246,7 @@ export class Abandoner {
     }
 
     const attempt = (old?.attempt ?? 0) + 1;
-    const destination = { member, clusterVersion, shard, epoch, attempt, isLive: false };
+    const destination = { member, shard, epoch, attempt, isLive: false };
     const install = (offset: number, part: ExportPart): Promise<InstallResult> =>
       this.#links.submit(to, installCommand(destination, offset, part), this.#groupOptions);
 

@@ -28,7 +28,7 @@ export interface Intent extends RefillFlags {
   readonly refills: Readonly<Record<number, { readonly backupAtMs: number | undefined; readonly floor: number }>>;
 }
 
-/** Clients do not read this key when they load the shard map, and earlier releases ignore it. */
+/** Clients do not read this key when they load the shard map. */
 const keyOf = (name: string): string => `${MAP_FOLDER}/abandons/${name}/intent`;
 
 export class Intents {

@@ -10,16 +10,15 @@ import { leaveGroups, type ShardConfig } from "../config.js";
 import { MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMapState } from "../map.js";
 import type { GroupReport, ShardReport } from "../protocol.js";
-import { countedBy } from "../sizes.js";
 
 /** The reports of the other groups that reply, by name. */
 export type Reports = ReadonlyMap<string, GroupReport>;
 
 /**
- * A shard's size. `bytes` is the memory of its keys and values, and `heapBytes` the part of that on V8's heap. `packed`
- * has those two for a group at cluster version 4 or later. `historyBytes` is the size of its past revisions.
+ * A shard's size. `bytes` is the memory of its keys and values, and `heapBytes` the part of that on V8's heap.
+ * `historyBytes` is the size of its past revisions.
  */
-export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "packed" | "historyBytes">;
+export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "historyBytes">;
 
 /** The abandon's decision for one shard. Its `placement` is the shard's owner, epoch and move in the shard map. */
 export type Fate =
@@ -31,7 +30,7 @@ export type Fate =
   | { readonly kind: "cancel"; readonly placement: Placement }
   /**
    * A move that cannot be cancelled was bringing the shard to the lost group, so a third group gets the owner's copy.
-   * Groups make such moves if their cluster version is too low for live moves (below 3).
+   * The map may still hold such a move from before cluster version 3.
    */
   | { readonly kind: "divert"; readonly placement: Placement; readonly to: string }
   /** The other end of the shard's move may have the only copy, and does not reply. */
@@ -214,13 +213,12 @@ class Targets {
 type Demand = Record<"needed" | "freed", Record<"keys" | "bytes" | "heapBytes" | "diskBytes", number>>;
 
 function demandAt(group: GroupReport, shard: number, size: Size): Demand {
-  // A shard's size in memory depends on its group's cluster version. `countedBy` picks the size for that version.
-  const { keys, bytes, heapBytes = bytes, historyBytes = 0 } = countedBy(group, size);
+  const { keys, bytes, heapBytes = bytes, historyBytes = 0 } = size;
 
   // An install replaces any copy that the group already has, such as one that an interrupted command has left. If that
   // copy is still arriving, only its disk space counts as freed.
   const copy = group.shards.find((each) => each.shard === shard);
-  const onDisk = copy === undefined ? NOTHING : countedBy(group, copy);
+  const onDisk = copy ?? NOTHING;
   const inMemory = copy?.state === "arriving" ? NOTHING : onDisk;
   return {
     needed: { keys, bytes, heapBytes, diskBytes: bytes + historyBytes },
@@ -248,6 +246,6 @@ function noRoomError(shard: number, { keys, bytes }: Size): MoveBlockedError {
 }
 
 function noGroupError(shard: number, except: string | null): MoveBlockedError {
-  const why = except === null ? "" : `, which cannot return to group ${except} below cluster version 3`;
+  const why = except === null ? "" : `, which cannot return to group ${except}, because its move cannot be cancelled`;
   return new MoveBlockedError(`no group replies that could take shard ${shard}${why}; start one, or ${JOIN_ADVICE}`);
 }

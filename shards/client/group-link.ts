@@ -18,10 +18,7 @@ export type GroupClient = Client<unknown, unknown, unknown>;
  */
 const BATCHERS = 2;
 
-/**
- * Says which cluster version ("rules") each routed call needs. A group with shards has cluster version 2 at least, so
- * only later versions need a check.
- */
+/** Says which cluster version ("rules") each routed call needs. */
 export const ROUTED_GATE: ClientOptions["gate"] = {
   minRules: (command: Routed<WriteOp>) => minVersionOfShardCommand(command),
   [Internal.minQueryRules]: (query: Routed<Query>) => minVersionOfQuery(query[RoutedAt.inner]),

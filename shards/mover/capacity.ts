@@ -6,7 +6,6 @@
 
 import { MoveBlockedError } from "../errors.js";
 import type { GroupReport, ShardReport } from "../protocol.js";
-import { countedBy } from "../sizes.js";
 
 interface Capacity {
   keys: number;
@@ -29,8 +28,7 @@ export function reserve(reservations: Reservations, shardReport: ShardReport, to
     throw new MoveBlockedError(`the disk of group ${to} is full; free disk space, or move the shard to another group`);
   }
 
-  // A shard's size depends on the cluster version of its group, so take the size that the target will count.
-  const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, shardReport);
+  const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = shardReport;
   const diskBytes = bytes + historyBytes;
   const free = freeCapacityFor(shard, to, target, reservations);
 

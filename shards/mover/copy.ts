@@ -5,7 +5,7 @@
 // largest size could outlast the transport's RPC timeout in every try.
 
 import type { Clock } from "../../runtime/index.js";
-import { extendChecksum, supports } from "../../service/internal.js";
+import { extendChecksum } from "../../service/internal.js";
 import { MoveBlockedError } from "../errors.js";
 import { Outcome, ShardKind, type ExportPart, type Install, type InstallResult, type Member } from "../protocol.js";
 
@@ -47,8 +47,6 @@ export class DamagedCopyError extends MoveBlockedError {
 /** The facts that all `install` commands of one copy share. */
 export interface Destination {
   readonly member: Member;
-  /** The cluster version of the target. */
-  readonly clusterVersion: number;
   readonly shard: number;
   readonly epoch: number;
   readonly attempt: number;
@@ -56,15 +54,11 @@ export interface Destination {
   readonly isLive: boolean;
 }
 
-/** Returns the command that installs one part. A target below cluster version 3 takes no checksum, and no `isLive`. */
+/** Returns the command that installs one part. */
 export function installCommand(destination: Destination, offset: number, part: ExportPart): Install {
-  const { member, clusterVersion, shard, epoch, attempt, isLive } = destination;
-  const [exportId, bytes, isLast, checksums] = part;
-  const command = [ShardKind.install, member, shard, epoch, attempt, exportId, offset, bytes, isLast] as const;
-
-  const [, checksumAfter] = checksums ?? [];
-  if (checksumAfter === undefined || !supports(clusterVersion, "transferChecksums")) return command;
-  return [...command, checksumAfter, isLive];
+  const { member, shard, epoch, attempt, isLive } = destination;
+  const [exportId, bytes, isLast, [, checksumAfter]] = part;
+  return [ShardKind.install, member, shard, epoch, attempt, exportId, offset, bytes, isLast, checksumAfter, isLive];
 }
 
 /** A read in flight. A part that is shorter than `maxBytes` shows the present end of the export. */
@@ -118,11 +112,8 @@ export class Copy {
       // After a change of leader at the source, the parts come from another export, which must not be mixed with this
       // one.
       if (typeof part === "string" || part[0] !== (this.#source ??= part[0])) return "interrupted";
-      const [, bytes, isLast, checksums] = part;
-      const [before, after] = checksums ?? [];
-      if (before !== undefined && extendChecksum(before, bytes) !== after) {
-        throw this.#damaged("on its way from the owner");
-      }
+      const [, bytes, isLast, [before, after]] = part;
+      if (extendChecksum(before, bytes) !== after) throw this.#damaged("on its way from the owner");
       const end = this.offset + bytes.length;
       const isFull = bytes.length === reading.maxBytes;
       const stops = !isLast && isEnough(bytes.length / reading.maxBytes);

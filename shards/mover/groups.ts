@@ -2,7 +2,7 @@
 
 import { getOrMake, type CallOptions } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
-import { supports, VersionError } from "../../service/internal.js";
+import { MIN_SERVING_VERSION, VersionError } from "../../service/internal.js";
 import { VERSION_GATE } from "../../kvraft/internal.js";
 import { GroupLink, type GroupClient, type LinkOptions } from "../client/group-link.js";
 import type { ShardGroup } from "../config.js";
@@ -17,6 +17,7 @@ import {
   type ShardQuery,
   type ShardReport,
 } from "../protocol.js";
+import { withPackedSizes } from "../sizes.js";
 
 export class Groups {
   readonly #options: LinkOptions;
@@ -37,21 +38,25 @@ export class Groups {
     return this.#clientOf(group).query(query, { ...options, name }) as Promise<R>;
   }
 
-  /** @throws VersionError if the group runs a release without shards. */
+  /** @throws VersionError if the group's servers cannot hold shards, as those of `startKVServer`. */
   async report(group: ShardGroup, options: CallOptions): Promise<GroupReport> {
     try {
-      return await this.query<GroupReport>(group, [ShardKind.report], options);
+      return withPackedSizes(await this.query<GroupReport>(group, [ShardKind.report], options));
     } catch (error) {
       if (!(error instanceof RemoteError && error.code === "HANDLER_FAILED")) throw error;
       throw new VersionError(`group ${group.name} cannot hold shards (${error.message}); upgrade all its nodes`);
     }
   }
 
-  /** Makes a group a member of the store, unless it is one, and returns its report. @throws GroupInUseError */
+  /**
+   * Makes a group a member of the store, unless it is one, and returns its report. @throws GroupInUseError,
+   * VersionError
+   */
   async enroll(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<GroupReport> {
     const { store, config } = state;
     const report = await this.report(group, options);
     checkMember(state, group, report);
+    checkVersion(group, report);
     if (report.member !== null) return report;
     await this.submit(group, [ShardKind.enroll, [store.id, group.name], config.shards.length, store.address], options);
     // The next report shows the reason if the group has refused.
@@ -59,16 +64,15 @@ export class Groups {
   }
 
   /**
-   * Reserves disk space for a shard. Does nothing if the group reports no disk limit, or its cluster version has no
-   * reservations. @throws MoveBlockedError
+   * Reserves disk space for a shard. Does nothing if the group reports no disk limit. @throws MoveBlockedError
    */
   async claim(
     group: ShardGroup,
-    { clusterVersion = 0, freeDiskBytes }: GroupReport,
+    { freeDiskBytes }: GroupReport,
     { shard, epoch, bytes }: Pick<ShardReport, "shard" | "epoch" | "bytes">,
     options: CallOptions,
   ): Promise<void> {
-    if (freeDiskBytes === undefined || bytes === 0 || !supports(clusterVersion, "diskClaims")) return;
+    if (freeDiskBytes === undefined || bytes === 0) return;
     if (await this.query<boolean>(group, [ShardKind.claim, shard, epoch, Math.ceil(bytes)], options)) return;
     const what = `group ${group.name} cannot reserve ${bytes} bytes of disk space for shard ${shard}`;
     throw new MoveBlockedError(`${what}; enlarge its disks, or wait until its other shards have arrived`);
@@ -94,6 +98,15 @@ export class Groups {
     link.update(group);
     return link.newClient();
   }
+}
+
+/** Checks that a group can take part in a move. Only nodes of 0.13.0 report a lower version. @throws VersionError */
+export function checkVersion({ name }: ShardGroup, { clusterVersion }: GroupReport): void {
+  if (clusterVersion >= MIN_SERVING_VERSION) return;
+  throw new VersionError(
+    `group ${name} runs at cluster version ${clusterVersion}, but shards move only at version ${MIN_SERVING_VERSION} ` +
+      "or later; remove maxClusterVersion from its nodes, and upgrade them",
+  );
 }
 
 /** Checks that a group is this member of the store, or can become it. @throws GroupInUseError */

@@ -7,11 +7,10 @@
 // 4. Publish: decide for the target. Until then the move can be cancelled; a compare-and-swap in the map picks one.
 // 5. Make the target serve, and point the clients there. The mover drops the old copy later.
 //
-// A live move needs cluster version 3 in the map, the owner and the target. Otherwise the move *freezes first*, and
-// then copies. Such a move cannot be cancelled, so everything that could make it fail is checked before it is recorded.
+// A move that *freezes first*, and then copies, cannot be cancelled. It creates a shard that has no owner yet. The map
+// may also hold such a move of an existing shard, which was recorded before cluster version 3.
 
 import { ignoreExpected, KvraftError, MIN_BYTES_PER_MS, type CallOptions, type Clock } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { lostGroupAdvice, MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
@@ -19,10 +18,9 @@ import { InstallAt, Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
 import { MAX_IDLE_MS } from "../server/exports.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
-import { countedBy } from "../sizes.js";
 import { hasLimits, reserve, type Reservations } from "./capacity.js";
 import { Copy, installCommand, type CopyEnds, type CopyResult } from "./copy.js";
-import type { Groups } from "./groups.js";
+import { checkVersion, type Groups } from "./groups.js";
 
 /** A step that a mover has completed, or the reason why a move makes no progress. */
 export interface MoveEvent {
@@ -115,8 +113,6 @@ export function isUnwanted({ config }: ShardMapState, { shard, to, phase }: Plac
   return phase === "copying" && config.shards[shard] !== to?.name;
 }
 
-const hasLiveMoves = ({ clusterVersion = 0 }: GroupReport): boolean => supports(clusterVersion, "liveMoves");
-
 export class Move {
   /** The requests to groups that have no reply yet. */
   readonly #requests = new Set<{ readonly group: ShardGroup; readonly dueAtMs: number; wasSeen: boolean }>();
@@ -126,8 +122,6 @@ export class Move {
   readonly #to: ShardGroup;
   readonly #options: CallOptions;
   #isFrozen = false;
-  /** Whether the owner's replicas must confirm the copy before the target gets its last part. */
-  #needsVote = false;
 
   constructor(context: MoveContext, state: ShardMapState, placement: Placement, to: ShardGroup, signal: AbortSignal) {
     this.#context = context;
@@ -170,15 +164,12 @@ export class Move {
     if (shardReport !== null) {
       // The reservation binds only this mover's other moves. The claim makes the target itself set disk space aside.
       reserve(reservations, shardReport, this.#to.name, target);
-      const { bytes, historyBytes = 0 } = countedBy(target, shardReport);
+      const { bytes, historyBytes = 0 } = shardReport;
       const claim = { shard, epoch: shardReport.epoch + 1, bytes: bytes + historyBytes };
       await this.#track(this.#to, groups.claim(this.#to, target, claim, options));
     }
 
-    const isLive =
-      ownerReport !== null &&
-      [ownerReport, target].every(hasLiveMoves) &&
-      supports(await map.clusterVersion(options), "liveMoves");
+    const isLive = ownerReport !== null;
     const isRecorded = await map.begin(this.#state, this.#placement, this.#to, options, isLive);
     if (!isRecorded) return;
     this.emit("recorded");
@@ -241,7 +232,6 @@ export class Move {
     const ownerReport = knownOwnerReport ?? (await this.#report(owner));
     // If the shard no longer serves at this epoch, an earlier try has frozen it, or another mover has ended the move.
     this.#isFrozen = this.#findServing(ownerReport) === null;
-    this.#needsVote = supports(ownerReport.clusterVersion ?? 0, "confirmedMoves");
 
     const target = knownTargetReport ?? (await this.#targetReportOrCancel());
     const arrived = target.shards.find((each) => each.shard === shard && each.epoch === epoch + 1);
@@ -426,8 +416,10 @@ export class Move {
     return new MoveBlockedError(`${what}; check its addresses and its data directories; ${lostGroupAdvice(name)}`);
   }
 
-  #report(group: ShardGroup): Promise<GroupReport> {
-    return this.#track(group, this.#context.groups.report(group, this.#options));
+  async #report(group: ShardGroup): Promise<GroupReport> {
+    const report = await this.#track(group, this.#context.groups.report(group, this.#options));
+    checkVersion(group, report);
+    return report;
   }
 
   #enroll(): Promise<GroupReport> {
@@ -458,9 +450,9 @@ export class Move {
   #copyTo(target: GroupReport, { isLive }: { readonly isLive: boolean }): Copy {
     const { shard, epoch } = this.#placement;
     const to = this.#to;
-    const { partBytes, clusterVersion = 0 } = target;
+    const { partBytes } = target;
     const attempt = (target.shards.find((each) => each.shard === shard)?.attempt ?? 0) + 1;
-    const destination = { member: this.#member(to), clusterVersion, shard, epoch: epoch + 1, attempt, isLive };
+    const destination = { member: this.#member(to), shard, epoch: epoch + 1, attempt, isLive };
 
     const install = (offset: number, part: ExportPart): Promise<InstallResult> => {
       const command = installCommand(destination, offset, part);
@@ -469,17 +461,16 @@ export class Move {
         ? this.#installOrCancel(send, command[InstallAt.bytes].length)
         : this.#track(to, send(this.#options));
     };
-    const read: CopyEnds["read"] = (offset, maxBytes) => this.#read(offset, maxBytes);
+    const read: CopyEnds["read"] = (offset, maxBytes) => this.#read(offset, maxBytes, /* needsVote: */ isLive);
     return new Copy({ shard, to: to.name, partBytes, clock: this.#context.clock, read, install });
   }
 
-  async #read(offset: number, maxBytes: number): Promise<ExportPart | Outcome> {
+  /** With `needsVote`, the owner's replicas must confirm the copy before the target gets its last part. */
+  async #read(offset: number, maxBytes: number, needsVote: boolean): Promise<ExportPart | Outcome> {
     const { shard, epoch, owner } = this.#placement;
     if (owner === null) return new Export("new", emptySnapshot(this.#state.store.floor)).read(offset, maxBytes);
     const { disputes, groups } = this.#context;
-    const request = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
-    // A group below cluster version 4 takes no `needsVote` field.
-    const query = this.#needsVote ? ([...request, this.#needsVote] as const) : request;
+    const query = [ShardKind.export, shard, epoch, offset, maxBytes, needsVote] as const;
     const reply = groups.query<ExportPart | Outcome>(owner, query, this.#options);
     const part = await this.#track(owner, reply, maxBytes / MIN_BYTES_PER_MS);
     if (part === Outcome.unconfirmed) {

@@ -9,10 +9,8 @@
 // The replicas compare two digests (move-digest.ts): "base" covers the snapshot, and "final" adds all writes up to the
 // shard's freeze.
 //
-// The confirmation needs cluster version 4 in the shard's owner, and version 3 in the target and in the map's cluster.
-// The mover must also ask for it, which it does if the map's nodes run kvraft 0.4.0 or later. There is no
-// confirmation when an operator restores a backup or gives up a lost group (abandon/), nor on servers that a program
-// starts itself with `startShardServer`.
+// There is no confirmation when an operator restores a backup or gives up a lost group (abandon/), nor on servers that
+// a program starts itself with `startShardServer`.
 
 import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";

@@ -16,6 +16,7 @@ import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from 
 import { supports } from "../../service/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
+import { discardUnsupported } from "./old/arrivals.js";
 import { MAP_EPOCH, MAP_SHARD, minVersionOfShardCommand, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
 import { isRepairCommand, RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
@@ -117,9 +118,7 @@ export class GroupStore extends KvStore {
   }
 
   override minRules(op: WriteOp | ShardCommand): number {
-    // This is 0 for a plain write, which the base class then decides.
-    const forShards = minVersionOfShardCommand(op as ShardCommand);
-    return forShards > 0 ? forShards : super.minRules(op as WriteOp);
+    return minVersionOfShardCommand(op);
   }
 
   override onRules(clusterVersion: number): void {
@@ -277,8 +276,8 @@ export class GroupStore extends KvStore {
     const [, , shard, epoch, attempt, source, offset, bytes, isLast, checksum, isLive = false] = op;
     const slot = this.#slots.get(shard);
 
-    // A live move has installed the shard, which serves only after `activate`. A mover of release 0.2.0 knows no live
-    // moves: it would take `done` to mean that the shard serves, and point the clients here.
+    // A live move has installed the shard, which serves only after `activate`. The sender of a part without `isLive`
+    // would take `done` to mean that the shard serves, and point the clients here.
     if (slot?.epoch === epoch && slot.state === "installed" && !isLive) return Outcome.conflict;
     // A late copy must not lay old content over newer writes, or revive a shard that has left.
     if (slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving"))) {
@@ -416,20 +415,5 @@ export class GroupStore extends KvStore {
     this.enrollment = restored.enrollment;
     for (const [shard, slot] of restored.slots((each) => this.#storeOf(each))) this.#setSilently(shard, slot);
     this.onSlots?.();
-  }
-}
-
-/**
- * Discards the parts of an arrived shard that the cluster version does not support. Replicas that run an older release
- * discard them anyway, and all replicas must end up with the same state.
- */
-function discardUnsupported(restored: RestoredState, clusterVersion: number): void {
-  const { ttlClock } = restored.keyspace.leases;
-  if (!supports(clusterVersion, "ttlDowntime")) {
-    // Release 0.2.0 discards the whole clock by which the shard's TTLs expire.
-    ttlClock.set(0, 0);
-  } else if (!supports(clusterVersion, "ttlDeadlines")) {
-    // Release 0.3.0 keeps the clock's time, but not its deadlines. `set` without a third argument clears them.
-    ttlClock.set(ttlClock.ms, ttlClock.wallMs);
   }
 }

@@ -9,7 +9,7 @@
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { ASK_AGAIN, supports, type Denial, type Host, type Permit } from "../../service/internal.js";
+import { ASK_AGAIN, type Denial, type Host, type Permit } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
 import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type {
@@ -105,7 +105,6 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       clock: runtime.clock,
       recall: (index, revisions) => this.#servedReads.recall(index, revisions),
       revisions: () => this.#servedReads.revisions(),
-      endWatches: () => this.#servedReads.endWatches(),
     });
     this.#confirmations = confirmations;
     this.#recaller = recaller;
@@ -191,7 +190,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const { enrollment, slots } = this.#group;
     const hasMap = slots.has(MAP_SHARD);
     const why = hasMap
-      ? "this store is sharded, and this client cannot route its calls; use connect() of a release with shards"
+      ? "this store is sharded, and this client cannot route its calls; use connect()"
       : `this group holds shards as "${enrollment?.member[ShardMemberAt.name]}"; connect to the cluster with the shard map instead` +
         (enrollment?.mapAddress ? ` (${enrollment.mapAddress})` : "");
     const needsUpgrade = false;
@@ -305,25 +304,24 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       : undefined;
   }
 
-  /** Answers a query. If `mayHold` is false, only a long poll may be kept waiting. */
-  answer(query: AnyQuery, caller: Caller | undefined, mayHold?: boolean): unknown {
+  answer(query: AnyQuery, caller: Caller | undefined): unknown {
     // Each watch begins with a query for changes. Delay that query while the group is about to become sharded, because
     // a client cannot transfer an open watch stream from the plain store to a shard. `ASK_AGAIN` makes the client
     // repeat the query, so nothing is left waiting here once the client has gone.
     if (this.#isAwaitingShards && query[0] === QueryKind.changes) {
       return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS).then(() => ASK_AGAIN);
     }
-    if (!isShardCall(query)) return this.#plain.answer(query, caller, mayHold);
+    if (!isShardCall(query)) return this.#plain.answer(query, caller);
     if (query[0] === ShardKind.claim) {
       const [, shard, epoch, bytes] = query;
       return this.diskClaims.claim(shard, epoch, bytes, this.diskRoom());
     }
     if (query[0] === ShardKind.report) return this.#report();
     if (query[0] === ShardKind.export) return this.#export(query);
-    return this.#answerRouted(query, caller, mayHold);
+    return this.#answerRouted(query, caller);
   }
 
-  #answerRouted(query: Routed<Query | StreamQuery>, caller: Caller | undefined, mayHold?: boolean): unknown {
+  #answerRouted(query: Routed<Query | StreamQuery>, caller: Caller | undefined): unknown {
     const shard = query[RoutedAt.shard];
     const inner = query[RoutedAt.inner];
 
@@ -340,20 +338,14 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     if (isList && !isWithinFolder(inner[ListQueryAt.prefix])) {
       return hosted.host.listPage(inner, SCAN_BYTES / (this.#group.enrollment?.count ?? 1));
     }
-    return hosted.host.answer(inner, caller, mayHold);
-  }
-
-  /** Whether a long poll's result ends a watch because this replica has diverged. The service sends that at once. */
-  isRecall(result: unknown): boolean {
-    return this.#servedReads.isRecall(result);
+    return hosted.host.answer(inner, caller);
   }
 
   // ---- exports ------------------------------------------------------------------------------------------------------
 
   #exportable(shard: number, epoch: number): (Slot & { readonly store: KvStore }) | undefined {
     const slot = this.#group.slots.get(shard);
-    const isLive = slot?.state === "serving" && supports(this.#plain.context.clusterVersion(), "liveMoves");
-    if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return undefined;
+    if (slot?.epoch !== epoch || (slot.state !== "serving" && slot.state !== "frozen")) return undefined;
     return { ...slot, store: slot.store as KvStore };
   }
 
@@ -361,8 +353,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    * Returns undefined if an export goes unconfirmed: the mover has not asked for a vote, or the group cannot hold one.
    */
   #confirmationsForExport(needsVote = false): Confirmations | undefined {
-    const isConfirmed = needsVote && supports(this.#plain.context.clusterVersion(), "confirmedMoves");
-    return isConfirmed ? this.#confirmations : undefined;
+    return needsVote ? this.#confirmations : undefined;
   }
 
   /** Delays the read of a part while the other replicas must first confirm the export (confirmations.ts). */

@@ -5,7 +5,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 
 /**
  * The service with which a group's replicas check a moving shard, and invalidate the reads that a diverged replica has
- * served, from cluster version 4 on. Only peers may call it.
+ * served. Only peers may call it.
  */
 export const REPAIR_SERVICE = "Repair";
 

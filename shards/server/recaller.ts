@@ -3,8 +3,7 @@
 //
 // Their clients simply continue at the next leader, so the recall is a log entry. A replica that still leads appends it
 // before it hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and
-// the replica may have led only earlier, so it also asks the leader until one has confirmed the recall. Below cluster
-// version 4 there is no such entry, and the replica can end only the watches that it holds.
+// the replica may have led only earlier, so it also asks the leader until one has confirmed the recall.
 //
 // A watch that resumes from a recalled revision gets COMPACTED, and each page of a list names the last recall. The
 // entry has the diverged replica's revisions too, because they may be ahead. In an idle store a later watch resumes
@@ -19,7 +18,6 @@
 
 import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
 import type { KVReplica } from "../../kvraft/internal.js";
 import { RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
 import { REPAIR_SERVICE, type Peers } from "./peers.js";
@@ -34,8 +32,6 @@ export interface RecallerOptions {
   /** Recalls the reads of all stores on this replica. */
   readonly recall: (index: number, revisions: Revisions) => void;
   readonly revisions: () => Revisions;
-  /** Ends the watches whose polls wait on this replica. */
-  readonly endWatches: () => void;
 }
 
 function isRevisions(rows: unknown): rows is Revisions {
@@ -77,10 +73,8 @@ export class Recaller {
     return [await this.#log(index, revisions)];
   }
 
-  async #log(index: number, revisions: Revisions): Promise<boolean> {
-    const { propose, replica } = this.#options;
-    if (!supports(replica.versions.cluster, "recalls")) return false;
-    return propose([RepairKind.recall, index, revisions]).then(
+  #log(index: number, revisions: Revisions): Promise<boolean> {
+    return this.#options.propose([RepairKind.recall, index, revisions]).then(
       () => true,
       () => false,
     );
@@ -88,7 +82,6 @@ export class Recaller {
 
   #onDiverged(): void {
     const { clock, peers, replica } = this.#options;
-    if (!supports(replica.versions.cluster, "recalls")) return this.#options.endWatches();
     if (!this.#hasLed) return;
     this.#hasLed = false;
     const index = replica.lastApplied;

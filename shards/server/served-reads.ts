@@ -15,8 +15,6 @@ export class ServedReads {
   readonly #shards: ShardHosts;
   readonly #group: GroupStore;
   readonly #clock: Clock;
-  /** The results with which `endWatches` has ended watches. */
-  readonly #recallResults = new WeakSet<object>();
 
   constructor(plain: StoreHost, shards: ShardHosts, group: GroupStore, clock: Clock) {
     this.#plain = plain;
@@ -45,16 +43,6 @@ export class ServedReads {
 
     this.#plain.releaseWatches();
     for (const { host } of this.#shards.values()) host.releaseWatches();
-  }
-
-  /** Ends the watches whose polls wait on this replica. */
-  endWatches(): void {
-    const hosts = [this.#plain, ...Array.from(this.#shards.values(), ({ host }) => host)];
-    for (const result of hosts.flatMap((host) => host.endWatches())) this.#recallResults.add(result);
-  }
-
-  isRecall(result: unknown): boolean {
-    return this.#recallResults.has(result as object);
   }
 
   *#stores(): Generator<readonly [shard: number | null, store: KvStore]> {

@@ -3,13 +3,12 @@
 
 import { checkOptions, ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
-import { HANDLERS, SINCE } from "../../service/internal.js";
+import { HANDLERS } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVReplica, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
 import type { KVServer, KVServerOptions, KVServerStatus, WriteOp } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
 import { isShardCommand, isShardQuery, MAP_SHARD, RoutedAt, ShardKind } from "../protocol.js";
 import type { GroupReport, ShardReport } from "../protocol.js";
-import { sizesOf } from "../sizes.js";
 import type { DiskClaims } from "./disk-claims.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
@@ -201,11 +200,7 @@ export class NodeShardServer extends KVReplica implements ShardServer {
       hasPlainData,
       partBytes: this.#shardHost.partBytes,
       clusterVersion: this.versions.cluster,
-      // `shards()` has the sizes in this group. A mover needs those in a target of any cluster version (sizes.ts).
-      shards: this.shards().map((report) => {
-        const store = this.group.slots.get(report.shard)?.store;
-        return store === undefined ? report : { ...report, ...sizesOf(store) };
-      }),
+      shards: this.shards(),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
       ...(limits.heapBytes !== undefined && { freeHeapBytes: limits.heapBytes - usage.heapBytes }),
@@ -224,15 +219,5 @@ export class NodeShardServer extends KVReplica implements ShardServer {
  */
 export function startShardServer(options: ShardServerOptions): ShardServer {
   checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
-
-  // A group normally begins at the lowest cluster version, and raises it once all its servers have confirmed that they
-  // support more. Every release with this function supports shards, so the group may begin at that version. A later
-  // version still needs the confirmation, because a server may run an older release.
-  const initialVersion = Math.min(options.maxClusterVersion ?? SINCE.shards, SINCE.shards);
-  const clusterView = {
-    reachedVersion: () => initialVersion,
-    // An empty group of new servers chooses its first version as soon as a majority has answered.
-    isNew: () => true,
-  };
-  return new NodeShardServer({ clusterView, ...options });
+  return new NodeShardServer(options);
 }

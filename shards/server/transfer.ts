@@ -109,8 +109,7 @@ export class Export {
 
   /**
    * Returns a part, which is shorter than `maxBytes` if the stream has no more yet. `isFrozen` says that no write will
-   * follow. Returns `damaged` if the kept bytes fail their checksum. The check cannot be left to the target, which
-   * verifies checksums only from cluster version 3 on.
+   * follow. Returns `damaged` if the kept bytes fail their checksum.
    */
   read(offset: number, maxBytes: number, isFrozen = true): ExportPart | Outcome {
     this.encodeBeyond(offset + maxBytes);

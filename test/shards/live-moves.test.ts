@@ -5,7 +5,7 @@ import { joinGroups, leaveGroups, shardOf, type MoveEvent } from "../../shards/i
 import { InstallAt, ShardKind } from "../../shards/internal.js";
 import { Export } from "../../shards/server/transfer.js";
 import { SHARDS, shardStory, type ShardScene, type Tap } from "../harness/sim/shard-story.js";
-import { fill, inParts, latch } from "./moves.js";
+import { fill, inParts, latch, recordMovesAsFreezeFirst } from "./moves.js";
 
 const SHARD = shardOf("acme", SHARDS);
 const PART_BYTES = 500;
@@ -200,21 +200,20 @@ describe("a live move", () => {
     }),
   );
 
-  test.each(["map", "a", "b"])("is not used if %s has cluster version 2", (held) =>
-    story(
-      async (scene) => {
-        const { clerk } = await fill(scene, 2);
-        const target = scene.groups.b;
-        const move = await startMove(scene, undefined, ({ step }) => void (step === "frozen" && target.shutdownAll()));
-        await move.until("frozen");
-        await scene.runtime.clock.sleep(3000);
-        expect(await scene.shardIn("a", "acme")).toMatchObject({ state: "frozen", epoch: 1 });
-        target.startAll();
-        expect(await clerk.get("acme/1")).toBe("1".padEnd(100));
-        expect(move.steps()).not.toContain("cancelled");
-      },
-      (name) => (name === held ? { maxClusterVersion: 2 } : {}),
-    )(),
+  test(
+    "is not used for a move that the map has recorded as freezing first",
+    story(async (scene) => {
+      recordMovesAsFreezeFirst();
+      const { clerk } = await fill(scene, 2);
+      const target = scene.groups.b;
+      const move = await startMove(scene, undefined, ({ step }) => void (step === "frozen" && target.shutdownAll()));
+      await move.until("frozen");
+      await scene.runtime.clock.sleep(3000);
+      expect(await scene.shardIn("a", "acme")).toMatchObject({ state: "frozen", epoch: 1 });
+      target.startAll();
+      expect(await clerk.get("acme/1")).toBe("1".padEnd(100));
+      expect(move.steps()).not.toContain("cancelled");
+    }),
   );
 });
 
@@ -248,21 +247,18 @@ describe("a damaged copy", () => {
   );
 
   test(
-    "does not reach a target of cluster version 2, which would not notice",
-    story(
-      async (scene) => {
-        const { read } = Export.prototype;
-        let isDone = false;
-        const damage = vi.spyOn(Export.prototype, "read").mockImplementation(function (this: Export, ...args) {
-          const part = read.apply(this, args);
-          isDone ||= flip(part[1] as Uint8Array);
-          return part;
-        });
-        await expectSecondCopy(scene, "on its way from the owner");
-        damage.mockRestore();
-      },
-      (name) => (name === "b" ? { maxClusterVersion: 2 } : {}),
-    ),
+    "is noticed by the mover if the damage is on the way from the owner",
+    story(async (scene) => {
+      const { read } = Export.prototype;
+      let isDone = false;
+      const damage = vi.spyOn(Export.prototype, "read").mockImplementation(function (this: Export, ...args) {
+        const part = read.apply(this, args);
+        isDone ||= flip(part[1] as Uint8Array);
+        return part;
+      });
+      await expectSecondCopy(scene, "on its way from the owner");
+      damage.mockRestore();
+    }),
   );
 });
 

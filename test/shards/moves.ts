@@ -1,4 +1,10 @@
-import type { ShardScene } from "../harness/sim/shard-story.js";
+import { onTestFinished, vi } from "vitest";
+
+import { decode, encode } from "../../runtime/index.js";
+import { Status } from "../../service/messages.js";
+import { ShardMap } from "../../shards/map.js";
+import { ShardKind } from "../../shards/protocol.js";
+import type { ShardScene, Tap } from "../harness/sim/shard-story.js";
 
 /** Small log entries make a shard travel in many parts. */
 export const inParts = () => ({ config: { maxEntryBytes: 1000 } });
@@ -13,4 +19,27 @@ export async function fill(scene: ShardScene, keys = 12) {
   const clerk = scene.clerk();
   for (let i = 0; i < keys; i++) await clerk.put(`acme/${i}`, `${i}`.padEnd(100));
   return { clerk, entries: (await clerk.list("acme/")).entries };
+}
+
+/**
+ * For the rest of the test, each mover finds its moves recorded as a cluster below version 3 did: as freezing first.
+ */
+export function recordMovesAsFreezeFirst(): void {
+  const { begin } = ShardMap.prototype;
+  const spy = vi.spyOn(ShardMap.prototype, "begin").mockImplementation(async function (this: ShardMap, ...args) {
+    const [state, placement, to, options, isLive] = args;
+    const isRecorded = await begin.call(this, state, placement, to, options, /* isLive: */ false);
+    // A mover that has lost the race to record a move reads the map again.
+    return isRecorded && !isLive;
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
+/** Returns a tap that changes each report of one group. */
+export function withReports(name: string, change: (report) => unknown): Tap {
+  return async (group, method, args, send) => {
+    const reply = await send();
+    const isReport = group === name && method.endsWith("Ask") && args[0][0][0] === ShardKind.report;
+    return isReport && reply?.[0] === Status.ok ? reply.with(2, [encode(change(decode(reply[2][0])))]) : reply;
+  };
 }

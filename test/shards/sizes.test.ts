@@ -8,6 +8,7 @@ import { planAbandon } from "../../shards/abandon/plan.js";
 import { firstConfig, joinGroups } from "../../shards/index.js";
 import { sizesOf, type GroupReport, type ShardMapState } from "../../shards/internal.js";
 import { shardStory } from "../harness/sim/shard-story.js";
+import { withReports } from "./moves.js";
 
 function storeAt(rules: number): KvStore {
   const store = new KvStore();
@@ -15,39 +16,43 @@ function storeAt(rules: number): KvStore {
   return store;
 }
 
-test("a mover of release 0.3.0 reads the sizes that its own groups count", () => {
-  const [old, packed] = [3, 4].map(storeAt).map(({ bytes, heapBytes }) => ({ bytes, heapBytes }));
-  expect(sizesOf(storeAt(4))).toEqual({ ...old, packed });
+test("a store from an old backup has the sizes that it will have in a group", () => {
+  const { bytes, heapBytes } = storeAt(6);
+  expect(sizesOf(storeAt(3))).toEqual({ bytes, heapBytes });
 });
 
 test(
-  "a move checks the size that the target's cluster version counts",
+  "a move from a group of 0.13.0 checks the size that the target counts",
   { tags: "slow" },
   shardStory(
     async (scene) => {
       const clerk = scene.clerk();
       for (let i = 0; i < 10; i++) await clerk.put(`acme/${i}`, new Uint8Array(10));
-      await expect(scene.move("acme", "b")).rejects.toThrow("has 3760 bytes");
-      await scene.move("acme", "c");
+      const asOf013 = (shard) => ({
+        ...shard,
+        bytes: 3760,
+        packed: { bytes: shard.bytes, heapBytes: shard.heapBytes },
+      });
+      const tap = withReports("a", (report) => ({ ...report, shards: report.shards.map(asOf013) }));
+      await expect(scene.move("acme", "b", tap)).rejects.toThrow("has 1760 bytes");
+      await scene.move("acme", "c", tap);
       expect(await scene.shardIn("c", "acme")).toMatchObject({ state: "serving", bytes: 1760 });
     },
-    (name) => ({
-      limits: { ...NO_LIMITS, ...(name !== "a" && { stateBytes: 3000 }) },
-      ...(name === "b" && { maxClusterVersion: 3 }),
-    }),
+    (name) => ({ limits: { ...NO_LIMITS, ...(name !== "a" && { stateBytes: name === "b" ? 1000 : 3000 }) } }),
   ),
 );
 
-test("an abandon checks the heap that the target's cluster version counts", () => {
+test("an abandon checks the heap of the target", () => {
   const groups = ["lost", "b"].map((name) => ({ name, servers: [name] }));
   const placements = [{ shard: 0, epoch: 1, owner: groups[0], to: null }];
   const state = { config: joinGroups(firstConfig(2), groups), placements } as unknown as ShardMapState;
-  const planAt = (clusterVersion: number) => {
-    const report = { clusterVersion, freeHeapBytes: 1000, shards: [] } as unknown as GroupReport;
-    return planAbandon(state, "lost", new Map([["b", report]]), new Map([[0, { keys: 10, ...sizesOf(storeAt(4)) }]]));
+  const size = { keys: 10, ...sizesOf(storeAt(3)) };
+  const planWith = (freeHeapBytes: number) => {
+    const report = { freeHeapBytes, shards: [] } as unknown as GroupReport;
+    return planAbandon(state, "lost", new Map([["b", report]]), new Map([[0, { ...size, heapBytes: 1000 }]]));
   };
-  expect(() => planAt(3)).toThrow("no group has capacity");
-  expect(planAt(4).fates).toMatchObject([{ kind: "refill", to: "b" }]);
+  expect(() => planWith(999)).toThrow("no group has capacity");
+  expect(planWith(1000).fates).toMatchObject([{ kind: "refill", to: "b" }]);
 });
 
 test("pages are in no export, no refill and no snapshot below cluster version 4", () => {

@@ -22,10 +22,7 @@ export class ShardScene {
 
   constructor(runtime: Runtime, settingsOf: SettingsOf) {
     this.runtime = runtime;
-    this.map = new ServiceCluster(runtime, 1, (context) => {
-      const { maxClusterVersion } = settingsOf("map", context.me, runtime);
-      return startKVServer({ ...context, maxRaftState: -1, runtime, ...(maxClusterVersion && { maxClusterVersion }) });
-    });
+    this.map = new ServiceCluster(runtime, 1, (context) => startKVServer({ ...context, maxRaftState: -1, runtime }));
     for (const name of ["a", "b", "c"]) {
       this.groups[name] = new ServiceCluster(runtime, 3, (context) =>
         startShardServer({ ...context, maxRaftState: 4000, runtime, ...settingsOf(name, context.me, runtime) }),

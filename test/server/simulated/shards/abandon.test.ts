@@ -11,6 +11,7 @@ import { collect } from "../../../harness/backups.js";
 import { backupOfDisk, EPOCH_MS } from "../../../harness/sim/restores.js";
 import type { RestorableNodes } from "../../../harness/sim/sharded-backups.js";
 import { failure, folderIn } from "../../../harness/sim/sharded-nodes.js";
+import { recordMovesAsFreezeFirst } from "../../../shards/moves.js";
 import { limit, putUntilRefused } from "../filling.js";
 import { ABANDON, EAST, fill, keyIn, lossStory, operatorOf, stateOf, valuesOf, WEST } from "../identity/loss-story.js";
 
@@ -63,24 +64,17 @@ test(
 );
 
 test(
-  "a restored store takes the backup that it was restored from, although only a group had cluster version 3",
-  lossStory(
-    async (nodes, old) => {
-      await nodes.stop(EAST);
-      await nodes.start([EAST], { maxClusterVersion: 3 });
-      await nodes.sleep(2000);
-      const backup = await collect(old.backup());
-      await nodes.stop(1, EAST, WEST);
-      const { report, startAll } = await nodes.restore(backup, { map: [1], east: [6], west: [7] });
-      expect([report.backup.clusterIdentity, report.revision < 1e14]).toEqual([undefined, true]);
-      await startAll();
-      await nodes.stop(7);
-      const client = operatorOf(nodes);
-      await client.shards.leave("west", { ...ABANDON, from: [backup] });
-      expect(await valuesOf(client)).toEqual(["old", "old", "old", "old"]);
-    },
-    { maxClusterVersion: 2 },
-  ),
+  "a restored store takes the backup that it was restored from",
+  lossStory(async (nodes, old) => {
+    const backup = await collect(old.backup());
+    await nodes.stop(1, EAST, WEST);
+    const { startAll } = await nodes.restore(backup, { map: [1], east: [6], west: [7] });
+    await startAll();
+    await nodes.stop(7);
+    const client = operatorOf(nodes);
+    await client.shards.leave("west", { ...ABANDON, from: [backup] });
+    expect(await valuesOf(client)).toEqual(["old", "old", "old", "old"]);
+  }),
 );
 
 const NORTH = 4;
@@ -132,9 +126,13 @@ async function addNorth(nodes: RestorableNodes, client: KvClient) {
   for (const [shard, name] of ["west", "north", "east", "east"].entries()) await client.shards.move(shard, name);
 }
 
-describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
-  const settings = { maxClusterVersion };
-  const story = (tell: Parameters<typeof lossStory>[0]) => lossStory(tell, settings);
+describe.each(["freezes first", "is live"])("if each move %s", (kind) => {
+  const freezesFirst = kind === "freezes first";
+  const story = (tell: Parameters<typeof lossStory>[0]) =>
+    lossStory((...args) => {
+      if (freezesFirst) recordMovesAsFreezeFirst();
+      return tell(...args);
+    });
 
   test(
     "a group that returns is frozen and keeps its data, and a client with the old map moves on",
@@ -144,7 +142,7 @@ describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
       await nodes.stop(WEST);
       await client.shards.leave("west", ABANDON);
       await nodes.stop(1);
-      await Promise.all([nodes.start([1], settings), nodes.start([WEST], settings)]);
+      await Promise.all([nodes.start([1]), nodes.start([WEST])]);
       await nodes.sleep(8000);
       expect(await shardsAt(nodes, client, WEST)).toMatchObject(
         [0, 1].map((shard) => ({ shard, state: "frozen", keys: 1 })),
@@ -160,7 +158,7 @@ describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
     "a group that has come back without its data is lost, and its machine can join again",
     story(async (nodes, client) => {
       await nodes.stop(WEST);
-      await nodes.start([WEST], { ...settings, dataDir: "/empty" });
+      await nodes.start([WEST], { dataDir: "/empty" });
       await client.shards.leave("west", ABANDON);
       await fill(client, "new");
       await client.shards.join("west", nodes.addresses([WEST]));
@@ -178,7 +176,7 @@ describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
       // The mover dies with the map's node before it can end the move.
       await stopDuringMove(nodes, client, { shard: 0, to: "east", after: isLastPart, victim: 1 });
       await nodes.stop(WEST);
-      await nodes.start([1], settings);
+      await nodes.start([1]);
       expect((await stateOf(client)).placements[0]).toMatchObject({ owner: { name: "west" }, to: { name: "east" } });
       expect(await client.shards.leave("west", ABANDON)).toMatchObject({
         abandoned: { lost: [{ shard: 1 }] },
@@ -194,13 +192,13 @@ describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
       await stopDuringMove(nodes, client, {
         shard: 2,
         to: "west",
-        after: maxClusterVersion === 2 ? isFreeze : isLastPart,
+        after: freezesFirst ? isFreeze : isLastPart,
         victim: WEST,
       });
       expect((await stateOf(client)).placements[2]).toMatchObject({ to: { name: "west" } });
-      if (maxClusterVersion === 2) {
+      if (freezesFirst) {
         await expect(client.shards.leave("west", ABANDON)).rejects.toThrow(/cannot return to group east.*--no-wait/);
-        await client.shards.join("north", await nodes.start([NORTH], settings), { wait: false });
+        await client.shards.join("north", await nodes.start([NORTH]), { wait: false });
       }
       await client.shards.leave("west", ABANDON);
       expect(await valuesOf(client)).toEqual(["", "", "old", "old"]);
@@ -212,7 +210,7 @@ describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
     story(async (nodes, client) => {
       await stopDuringMove(nodes, client, { shard: 2, to: "west", after: isFreeze, victim: EAST });
       await nodes.stop(WEST);
-      await client.shards.join("north", await nodes.start([NORTH], settings), { wait: false });
+      await client.shards.join("north", await nodes.start([NORTH]), { wait: false });
       const first = client.shards.leave("east", { ...ABANDON, wait: false });
       await first.catch((error) => expect(error).toMatchObject(failure("MOVE_BLOCKED", /or abandon it too/)));
       await client.shards.leave("west", { ...ABANDON, wait: false }).catch(() => {});

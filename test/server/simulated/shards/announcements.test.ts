@@ -117,23 +117,6 @@ test("the map follows a group without shards that is replaced right after its jo
     expect(await read(client)).toBe("kept");
   }));
 
-test("a map at cluster version 2, for which no change waits, follows a group from the moment of its join", () =>
-  forSeeds(seeds, async (runtime) => {
-    const pool = new Pool(new NodeCluster(runtime, { nodes: 0, spares: 4 }));
-    await Promise.all([
-      pool.net.start(1, { nodes: pool.nodes(1), maxClusterVersion: 2 }),
-      pool.found(2),
-      pool.found(3),
-    ]);
-    const { shards } = pool.connect(1);
-    await shards.init({ count: 1 });
-    await shards.join("east", [pool.at(2)]);
-    await shards.join("west", [pool.at(3)]);
-    await replace(pool, 3, 4);
-    await shards.move(0, "west", { timeoutMs: 20_000 });
-    expect((await shards.where("key")).owner.servers).toContain(pool.at(4));
-  }));
-
 test("a replacement finishes although the leader takes its steps only every two seconds", () =>
   forSeeds(seeds.slice(0, 1), async (runtime) => {
     const pool = new Pool(new NodeCluster(runtime, { nodes: 0, spares: 2, settings: { electionTimeout: 20_000 } }));

@@ -148,33 +148,22 @@ describe("a sharded store of whole nodes in trouble", () => {
     }),
   );
 
-  test.each([
-    [
-      2,
-      /it is in group west, which does not serve it; see "kvraft shards"/,
-      /lacks 2 of its 2 shards.*data directories/,
-    ],
-    [3, /it is in group west.*belongs to cluster/, /belongs to cluster.*data directories/],
-  ])(
-    "a group that has lost its data is not shown as healthy, and its clients say why they wait (version %i)",
-    (maxClusterVersion, waiting, lost) =>
-      shardedStory(
-        async (nodes) => {
-          const operator = await nodes.startStore();
-          const key = `${await folderAt(operator, "west")}/k`;
-          await operator.clerk.put(key, "v");
-          nodes.machines.crash(3);
-          await nodes.start([3], { dataDir: "/empty" });
-          await expect(nodes.connect([1]).clerk.get(key, { timeoutMs: 3000 })).rejects.toMatchObject(
-            failure("TIMEOUT", waiting),
-          );
-          expect((await operator.shards.status()).groups).toMatchObject([
-            { name: "east", error: null },
-            { name: "west", keys: null, error: expect.stringMatching(lost) },
-          ]);
-        },
-        { maxClusterVersion },
-      )(),
+  test(
+    "a group that has lost its data is not shown as healthy, and its clients say why they wait",
+    shardedStory(async (nodes) => {
+      const operator = await nodes.startStore();
+      const key = `${await folderAt(operator, "west")}/k`;
+      await operator.clerk.put(key, "v");
+      nodes.machines.crash(3);
+      await nodes.start([3], { dataDir: "/empty" });
+      await expect(nodes.connect([1]).clerk.get(key, { timeoutMs: 3000 })).rejects.toMatchObject(
+        failure("TIMEOUT", /it is in group west.*belongs to cluster/),
+      );
+      expect((await operator.shards.status()).groups).toMatchObject([
+        { name: "east", error: null },
+        { name: "west", keys: null, error: expect.stringMatching(/belongs to cluster.*data directories/) },
+      ]);
+    }),
   );
 
   test(

@@ -83,7 +83,7 @@ describe("a sharded store of whole nodes", () => {
     shardedStory(async (nodes) => {
       const { shards } = await nodes.startStore();
       const before = await shards.controller().query();
-      await Promise.all([nodes.start([4]), nodes.start([5], { maxClusterVersion: 1 }), nodes.start([6])]);
+      await Promise.all([nodes.start([4]), nodes.start([6])]);
       await nodes.start([7], { clusterId: "other" });
       await nodes.connect([4]).clerk.put("a", "1");
       await nodes.connect([6]).shards.init();
@@ -91,7 +91,6 @@ describe("a sharded store of whole nodes", () => {
       for (const [name, id, options, code, message] of [
         ["x", 4, {}, "GROUP_IN_USE", /keys or leases of its own/],
         ["x", 4, { group: "nope" }, "INVALID_ARGUMENT", /no key\/value group "nope"; it has kv$/],
-        ["x", 5, {}, "VERSION_TOO_LOW", /cluster version 1.*maxClusterVersion/],
         ["x", 6, {}, "GROUP_IN_USE", /another sharded store/],
         ["x", 7, {}, "REFUSED", /group x at s6:7000 refuses.*"other".*clusterId/],
         ["x", 8, {}, "UNAVAILABLE", /group x at s7:7000 does not reply/],
@@ -102,7 +101,6 @@ describe("a sharded store of whole nodes", () => {
       }
       await expect(shards.join("x", "s7")).rejects.toMatchObject(failure("INVALID_ARGUMENT", /^servers\[0\]/));
       await expect(nodes.connect([4]).shards.init()).rejects.toMatchObject({ code: "GROUP_IN_USE" });
-      await expect(nodes.connect([5]).shards.init()).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
       expect(await shards.controller().query()).toEqual(before);
 
       const client = nodes.connect([1]);
