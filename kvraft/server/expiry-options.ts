@@ -15,7 +15,6 @@ export interface LeaseExpiryOptions {
   readonly maxEntryBytes?: number;
   /** The term that this server leads; 0 if it does not. */
   readonly leadingTerm: () => number;
-  readonly clusterVersion: () => number;
   /** Resolves once everything that is committed is applied here. Rejects if this server stops leading. */
   readonly readBarrier: () => Promise<unknown>;
   /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */

@@ -9,7 +9,7 @@
 // 12:00:30, so its lease clock starts at 40 s and its TTL clock at 130 s. A key that was put at 90 s with a TTL of 60 s
 // expires 20 s after `startedAt`.
 //
-// From cluster version 4 on, a leader counts downtime again after a suspend of its machine, and when wall clocks that
+// A leader counts downtime again after a suspend of its machine, and when wall clocks that
 // were behind at its start have been corrected. At any other time, setting a wall clock changes no TTL.
 //
 // A leader never trusts its own wall clock alone. `wallClocks` polls the servers and gives two bounds: a majority's
@@ -117,8 +117,8 @@ export class LeaderTime {
 
   /**
    * Whether an inherited TTL starts later than the TTL clock showed when this leader began. Such a start is from a
-   * clock that has been lost, which can happen when keys move between the Raft groups of a sharded store, through a
-   * group below cluster version 3.
+   * clock that has been lost, which stored data can have if its shard once moved through a group below cluster version
+   * 3.
    */
   startsInFuture({ epoch }: Granted): boolean {
     return (ttlStartOf(epoch) ?? 0) > this.#ttlClockMs;

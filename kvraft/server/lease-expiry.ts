@@ -2,7 +2,7 @@
 // holds that term's deadlines and timer. This file starts and stops it, passes it the store's lease events, and tells
 // requests when they must wait. For example, they wait while a new leader deletes the keys whose TTL has run out.
 
-import { supports, type WallClocks } from "../../service/internal.js";
+import type { WallClocks } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
 import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -85,7 +85,7 @@ export class LeaseExpiry implements LeaseListener {
    */
   untilCaughtUp(ops: readonly (WriteOp | null)[] = []): Promise<void> | null {
     const { leases, wallClocks } = this.#options;
-    if (wallClocks === undefined || !this.#countsDowntime) return null;
+    if (wallClocks === undefined) return null;
 
     const needsStamp = ops.some(setsTtl);
     if (needsStamp && this.#mustPollBeforeStamp(wallClocks)) return wallClocks.poll();
@@ -100,10 +100,9 @@ export class LeaseExpiry implements LeaseListener {
 
   /** A stamp holds the wall-clock time, so the leader needs a recent poll of the servers' clocks. */
   #mustPollBeforeStamp(wallClocks: WallClocks): boolean {
-    if (!wallClocks.isFresh) return true;
-    // From cluster version 4 on, a stamp fixes the key's wall-clock deadline for good. So if this server's clock has
-    // jumped, the leader asks the other servers first.
-    return supports(this.#options.clusterVersion(), "ttlDeadlines") && wallClocks.hasJumped;
+    // A stamp fixes the key's wall-clock deadline for good. So if this server's clock has jumped, the leader asks the
+    // other servers first.
+    return !wallClocks.isFresh || wallClocks.hasJumped;
   }
 
   /** Resolves when this leader has deleted the overdue keys, or no longer leads. */
@@ -122,13 +121,8 @@ export class LeaseExpiry implements LeaseListener {
    * null for it.
    */
   stamped<T extends WriteOp | null>(op: T): T {
-    const stamp = setsTtl(op) && this.#countsDowntime ? this.#expiry?.stamp() : undefined;
+    const stamp = setsTtl(op) && this.#options.wallClocks !== undefined ? this.#expiry?.stamp() : undefined;
     return stamp === undefined ? op : (withStamp(op as WriteOp, stamp) as T);
-  }
-
-  /** Whether TTLs run on while the cluster has no leader. That takes wall clocks and cluster version 3. */
-  get #countsDowntime(): boolean {
-    return this.#options.wallClocks !== undefined && supports(this.#options.clusterVersion(), "ttlDowntime");
   }
 
   /**
@@ -167,9 +161,8 @@ export class LeaseExpiry implements LeaseListener {
    * the caller should check again.
    */
   logRenewals(ids: readonly Int64[]): Promise<void> | null {
-    const { clusterVersion, leases } = this.#options;
+    const { leases } = this.#options;
     const expiry = this.#expiry;
-    if (!supports(clusterVersion(), "leaseClock")) return null;
     // A server that was deposed after its read barrier cannot log anything. A resolved promise makes the caller start
     // over at once, and its next read barrier redirects the client.
     if (expiry === null) return this.#options.leadingTerm() === NOT_LEADING ? Promise.resolve() : null;
@@ -201,12 +194,8 @@ export class LeaseExpiry implements LeaseListener {
     return Math.max(0, deadline === undefined ? leases().remainingMs(lease, leases().clockMs) : deadline - clock.now());
   }
 
-  /**
-   * Returns `remainingMs` as reads report it to clients: a whole number, and at most the TTL. Below cluster version 3,
-   * reads do not report it, and the result is undefined.
-   */
-  timeLeft(lease: Granted): number | undefined {
-    if (!supports(this.#options.clusterVersion(), "ttlCalls")) return undefined;
+  /** Returns `remainingMs` as reads report it to clients: a whole number, and at most the TTL. */
+  timeLeft(lease: Granted): number {
     return Math.min(lease.ttlMs, Math.ceil(this.remainingMs(lease)));
   }
 

@@ -8,7 +8,7 @@
 // moved here from another Raft group.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
-import { supports, type ReadableState } from "../../service/internal.js";
+import type { ReadableState } from "../../service/internal.js";
 import { OpKind, type LeaderOp } from "../commands.js";
 import type { Granted, Leases } from "../store/leases/leases.js";
 
@@ -23,7 +23,6 @@ export interface Writers {
 export interface OrphanOptions {
   readonly clock: Clock;
   readonly leases: () => Leases;
-  readonly clusterVersion: () => number;
   readonly propose: (op: LeaderOp) => Promise<unknown>;
   readonly replica: ReadableState;
   readonly writers: Writers;
@@ -61,7 +60,7 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
 }
 
 async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]): Promise<void> {
-  const { clusterVersion, maxIds, propose, replica, term, writers } = options;
+  const { maxIds, propose, replica, term, writers } = options;
   // A lease that has ended meanwhile has left the lease table, and its `slot` there is -1.
   const isEmpty = ({ keyCount, slot }: Granted): boolean => slot >= 0 && keyCount === 0;
   if (!suspects.some(isEmpty)) return;
@@ -74,10 +73,9 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
   const expire = (batch: readonly Granted[]): Promise<unknown> | undefined => {
     const ids = batch.filter(isEmpty).map(({ id }) => id);
     if (ids.length === 0) return undefined;
-    const op = [OpKind.expire, term, ids] as const;
     // A put that was authorized before its user was removed may precede this entry in the log, and attach a key. The
-    // final `true` is `ifEmpty`, which spares the lease then. Below cluster version 3, that key is deleted too.
-    return propose(supports(clusterVersion(), "expireIfEmpty") ? [...op, true] : op);
+    // final `true` is `ifEmpty`, which spares the lease then.
+    return propose([OpKind.expire, term, ids, true]);
   };
 
   for (let at = 0; at < orphans.length; at += maxIds) {

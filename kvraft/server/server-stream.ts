@@ -16,7 +16,7 @@ import type { Subscriber } from "../store/watches/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, storedChangesFrom } from "../store/reads.js";
 import type { StoredRevision } from "../store/items/stored-rows.js";
-import { EventKind, REPEATS_SUFFIX, type StreamEvent } from "../stream-protocol.js";
+import { EventKind, type StreamEvent } from "../stream-protocol.js";
 import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type EventOwner, type StoredEvent } from "./stream-outbox.js";
 
 /**
@@ -91,7 +91,7 @@ export class ServerStream {
   /** When the client last used the stream. */
   usedAt = 0;
   isClosed = false;
-  readonly #outbox: StreamOutbox;
+  readonly #outbox = new StreamOutbox();
   /** The ids of the subscriptions that have ended, until their last event is acknowledged. */
   readonly #ending = new Set<number>();
 
@@ -100,7 +100,6 @@ export class ServerStream {
     this.user = user;
     this.key = key;
     this.epoch = epoch;
-    this.#outbox = new StreamOutbox(key.endsWith(REPEATS_SUFFIX));
   }
 
   get hasEvents(): boolean {

@@ -13,7 +13,7 @@
 
 import { Internal, TimeSlicer, turnsOf, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { ASK_AGAIN, supports, type Host, type Permit } from "../../service/internal.js";
+import { ASK_AGAIN, type Host, type Permit } from "../../service/internal.js";
 import { hasSmallResult, setsTtl } from "../command-table.js";
 import {
   ChangesQueryAt,
@@ -66,6 +66,7 @@ type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof Quer
 /** What a `StoreHost` needs from its server: the replicated log, its leadership, and the clocks. */
 export interface HostContext extends Omit<LeaseExpiryOptions, "leases"> {
   readonly throttle: TtlThrottle;
+  readonly clusterVersion: () => number;
   /** Whether the leader records the caller as the owner of each lease. */
   readonly hasOwners: boolean;
   /** Returns a promise unless this leader has applied all entries of earlier leaders. */
@@ -145,13 +146,6 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.streams.closeAll();
   }
 
-  /** Ends the watches whose polls are waiting with the result "compacted", and returns the results of those polls. */
-  endWatches(): object[] {
-    const compacted: Compacted = [this.store.revision + 1];
-    this.store.watchers.completeAll(compacted);
-    return [compacted, ...this.streams.endWatches()];
-  }
-
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
     this.#expiry.close();
@@ -163,20 +157,16 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   // ---- answering queries --------------------------------------------------------------------------------------------
 
-  /** `mayHold` says whether the read of one key may wait for that key's expiry. An older client does not allow it. */
-  answer(query: Query | StreamQuery, caller: Caller | undefined, mayHold = true): QueryResult | Promise<QueryResult> {
+  answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
     // A string is a get of that key.
-    if (typeof query === "string") {
-      const held = mayHold ? this.#awaitExpiry(query, () => null) : null;
-      return held ?? this.store.query(query);
-    }
+    if (typeof query === "string") return this.#awaitExpiry(query, () => null) ?? this.store.query(query);
     if (hasStreamKind(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
 
     switch (query[0]) {
       case QueryKind.entry: {
         // A read at an earlier revision never waits. If the key's TTL has been replaced since that revision, the result
         // has the `remainingMs` of the present TTL.
-        if (!mayHold || this.store.isHistorical(query)) return this.store.query(query);
+        if (this.store.isHistorical(query)) return this.store.query(query);
         const held = this.#awaitExpiry(query[EntryQueryAt.key], (revision) => [revision, null]);
         return held ?? this.store.query(query);
       }
@@ -199,8 +189,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   #list(query: ListQuery): QueryResult {
     const page = this.store.query(this.#seeker.restOf(query)) as ListResult | Compacted;
-    // Cluster version 1, which has no streams, also lacks the fields that `#completePage` adds.
-    return supports(this.context.clusterVersion(), "streams") ? this.#completePage(page, query) : page;
+    return this.#completePage(page, query);
   }
 
   /** Answers a list with a page of about `maxPageBytes` at most. */
@@ -209,7 +198,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.#completePage(page as ListResult | Compacted, query);
   }
 
-  /** Adds the fields by which a client notices that the order of keys has changed, or a recall (recalls.ts). */
+  /** Adds the fields by which a client checks the order of keys, and notices a recall (recalls.ts). */
   #completePage(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
     if (isCompacted(page)) return page;
     const ordered = withOrder(page, query);
@@ -217,20 +206,17 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return recall === undefined ? ordered : withRecall(ordered, recall);
   }
 
-  /** Answers the long poll of a watch that uses no stream, or a probe (see `isProbe`). */
+  /** Answers a probe (see `isProbe`), or the long poll that a watch of 0.13.0 sends after a restore. */
   #changes(query: ChangesQuery): QueryResult | Promise<QueryResult> {
     const { recall } = this.store[Internal.hooks];
     const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.context.clock);
     if (recalled !== undefined) return recalled;
 
     const result = this.store.query(query);
-    const version = this.context.clusterVersion();
-    if (!isProbe(query) || !supports(version, "streams")) return result;
+    if (!isProbe(query)) return result;
 
-    // The reply to a probe also says that streams exist, and from cluster version 3 on it names that version. The
-    // public type `QueryResult` does not include those fields.
-    const features = supports(version, "ttlCalls") ? [HAS_STREAMS, version] : [HAS_STREAMS];
-    return [...(result as ChangesResult), ...features] as never;
+    // The public type `QueryResult` does not include the last two fields of a probe's reply.
+    return [...(result as ChangesResult), HAS_STREAMS, this.context.clusterVersion()] as never;
   }
 
   /**
@@ -363,8 +349,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Adds the leader's timestamp to each write that sets a TTL, and the caller as the owner of each new lease. */
   annotate(ops: readonly (WriteOp | null)[], caller: Caller | undefined): readonly (WriteOp | null)[] {
     const stamped = ops.some(setsTtl) ? ops.map((op) => this.stamped(op)) : ops;
-    const hasOwners = this.context.hasOwners && supports(this.context.clusterVersion(), "leaseOwners");
-    return caller && hasOwners ? withOwners(stamped, caller) : stamped;
+    return caller && this.context.hasOwners ? withOwners(stamped, caller) : stamped;
   }
 
   hasSmallResult(op: WriteOp): boolean {
@@ -431,8 +416,8 @@ function readsKeys(query: Query | StreamQuery): boolean {
 }
 
 /**
- * Sets `isByteOrder` in a page, if the order of keys matters for its bounds or for those of the next page. Cluster
- * version 1 has another order (kvraft/keys.ts), so the client must notice an upgrade between two pages.
+ * Sets `isByteOrder` in a page, if the order of keys matters for its bounds or for those of the next page. The client
+ * checks it (`checkByteOrder` in client/ranges/ranges.ts).
  */
 function withOrder(page: ListResult, query: ListQuery): ListResult {
   const [revision, rows, hasMore, total] = page;

@@ -35,7 +35,6 @@ import { pageBytesOf } from "../store/reads.js";
 import { ServerStream, EVENT_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
 import {
   AwaitPermitQueryAt,
-  EventKind,
   hasStreamKind,
   PollQueryAt,
   prefixOf,
@@ -45,7 +44,7 @@ import {
   UnsubscribeQueryAt,
   WatchQueryAt,
 } from "../stream-protocol.js";
-import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
+import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
 
 const DEFAULT_MAX_WATCHES = 250_000;
 /**
@@ -74,8 +73,6 @@ const SLICE_BYTES = 1 << 20;
 /** The estimated work of detaching a subscription, and of sending a reply apart from its events. */
 const DETACH_WORK = 2 * EVENT_BYTES;
 const REPLY_WORK = 10 * EVENT_BYTES;
-/** The most bytes that an event `compacted` takes in a reply. */
-const COMPACTED_EVENT_BYTES = 32;
 
 /** As the revision `next` of a poll's result, this says nothing about how far the watches have got. */
 const NO_PROGRESS = 0;
@@ -203,26 +200,6 @@ export class StreamHub implements StreamHost {
   /** Closes all streams, so that their clients subscribe again at the current leader. */
   closeAll(): void {
     for (const stream of this.#streams.values()) this.#close(stream);
-  }
-
-  /**
-   * Ends all watches and closes all streams. Each waiting poll gets an event `compacted` for as many of its watches as
-   * a reply holds. Returns the results of those polls.
-   */
-  endWatches(): object[] {
-    const { revision: lostRevision, view } = this.store;
-    const oldestAvailable = lostRevision + 1;
-    const results = Array.from(this.#polls, ([stream, poll]) => {
-      const events = [...stream.subscriptions.values()]
-        .filter((subscription) => subscription instanceof StreamWatch)
-        .slice(0, pageBytesOf(view.maxReplyBytes) / COMPACTED_EVENT_BYTES)
-        .map(({ id }): StreamEvent => [id, EventKind.compacted, lostRevision, oldestAvailable]);
-      const result = [NO_PROGRESS, events] as const;
-      poll.resolve(result);
-      return result;
-    });
-    this.closeAll();
-    return results;
   }
 
   /** A snapshot has replaced the state, so the streams and the indexes of wait queues have missed changes. */

@@ -58,7 +58,6 @@ export type ReadCheck = (prefix: string) => string | null;
 export class StreamOutbox {
   /** The bytes of all events that are not acknowledged. */
   bytes = 0;
-  readonly #sendsRepeats: boolean;
   readonly #permits: Lane = new Queue();
   readonly #fresh: Lane = new Queue();
   readonly #backlog: Lane = new Queue();
@@ -70,11 +69,6 @@ export class StreamOutbox {
   #pushed = 0;
   #acknowledged = 0;
   #goesByAge = false;
-
-  /** `sendsRepeats` says whether the client understands `EventKind.repeated`. */
-  constructor(sendsRepeats: boolean) {
-    this.#sendsRepeats = sendsRepeats;
-  }
 
   get hasEvents(): boolean {
     return this.#acknowledged < this.#pushed;
@@ -183,7 +177,7 @@ export class StreamOutbox {
 
   /** Returns a key that events with the same changes share, or undefined if the event is always sent in full. */
   #dedupKeyOf({ event, subscription, bytes }: QueuedEvent): string | undefined {
-    if (!this.#sendsRepeats || bytes < MIN_REPEATED_BYTES || event[EVENT_KIND_AT] !== EventKind.changes) return;
+    if (bytes < MIN_REPEATED_BYTES || event[EVENT_KIND_AT] !== EventKind.changes) return;
     const [revision] = event[ChangesEventAt.changes];
     return `${revision} ${subscription.prefix}`;
   }

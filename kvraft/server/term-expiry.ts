@@ -4,18 +4,18 @@
 // **Expiring.** The leader keeps each lease's deadline on its monotonic clock. When leases are due, it proposes a log
 // entry that deletes them. expiry-batches.ts paces those entries.
 //
-// **Checkpoints**, from cluster version 2 on. The next leader must learn how much time each lease has left. So the
+// **Checkpoints.** The next leader must learn how much time each lease has left. So the
 // store has a replicated *lease clock*, the time for which the cluster has had a leader, and this leader advances it
 // with *checkpoint* entries. A checkpoint also logs *renewals*: each lease's first keep-alive in this term. The next
-// leader gives a renewed lease its full TTL. In cluster version 1, it does so for every lease.
+// leader gives a renewed lease its full TTL.
 //
-// **Catching up**, from cluster version 3 on. A key's TTL must also run during *downtime*, while there is no leader. So
+// **Catching up.** A key's TTL must also run during *downtime*, while there is no leader. So
 // it counts by a second replicated clock, the *TTL clock* (leader-time.ts). Before a new leader serves reads and
 // writes, it
 //   1. asks a majority's wall clocks how long the downtime was, and sets the deadlines by that (`#areDeadlinesSet`),
 //   2. commits a checkpoint with a *stamp*, which is its reading of the TTL clock (`#isDowntimeCommitted`),
 //   3. and expires the keys that are overdue by that reading (`isCaughtUp`).
-// From version 4 on, it goes back to step 1 whenever it finds more downtime, as after a suspend of its machine. After a
+// It goes back to step 1 whenever it finds more downtime, as after a suspend of its machine. After a
 // *pause*, in which its process was frozen, it repeats only step 3.
 //
 // For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync
@@ -25,8 +25,8 @@
 //   keys that were due by 15 s are gone.
 
 import { ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
-import { supports, type WallClocks } from "../../service/internal.js";
-import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
+import type { WallClocks } from "../../service/internal.js";
+import { OpKind, type LeaderOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { withStamp, type Stamp } from "../stamps.js";
 import { DeadlineScans, type Scan } from "./deadline-scans.js";
@@ -38,8 +38,6 @@ import { endOrphanLeases } from "./orphan-leases.js";
 import { LATE_MS } from "./ttl-throttle.js";
 import type { Granted } from "../store/leases/leases.js";
 
-/** Cluster version 1 needs an entry for each lease, so its batches expire only about this many keys. */
-const V1_BATCH_KEYS = 100;
 /** The delay between two batches. */
 const BATCH_DELAY_MS = 5;
 /** The delay after the log has refused an entry. */
@@ -141,7 +139,7 @@ export class TermExpiry {
 
   /** Starts the work of this term. `hasPolled` says whether the leader has just asked for the wall clocks. */
   #begin(hasPolled = false): void {
-    const { clusterVersion, replica, wallClocks } = this.#options;
+    const { replica, wallClocks } = this.#options;
     if (this.#isClosed) return;
     if (!replica.isReadable) {
       replica.whenReadable(() => this.#begin(hasPolled));
@@ -149,8 +147,7 @@ export class TermExpiry {
     }
 
     // If any TTL counts downtime, first ask the other servers for their wall clocks, and then start over.
-    const mustCountDowntime = this.#isTtlClockInUse && supports(clusterVersion(), "ttlDowntime");
-    if (mustCountDowntime && wallClocks !== undefined && !hasPolled) {
+    if (this.#isTtlClockInUse && wallClocks !== undefined && !hasPolled) {
       void wallClocks.poll().then(() => this.#begin(true));
       return;
     }
@@ -292,22 +289,15 @@ export class TermExpiry {
 
   /** Proposes the expiry of one batch of due leases. */
   async #expire(nowMs: number): Promise<void> {
-    // Cluster version 1 lacks the lease clock, and also the command that expires many leases.
-    const hasExpireCommand = supports(this.#options.clusterVersion(), "leaseClock");
     const dueAt = this.deadlines.next;
-    const maxKeys = hasExpireCommand ? this.#batches.maxKeys : V1_BATCH_KEYS;
-    const ids = this.#spareLeasesHeldHere(this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds)));
+    const ids = this.#spareLeasesHeldHere(this.deadlines.takeDue(nowMs, Math.min(this.#batches.maxKeys, this.#maxIds)));
     this.#batches.hasBacklog = this.deadlines.next <= nowMs;
     if (ids.length === 0) return this.#advance();
 
     this.#batches.add(dueAt);
     this.#batches.notBefore = nowMs + this.#batchDelayMs;
-    const ops = hasExpireCommand
-      ? [[OpKind.expire, this.term, ids] as const]
-      : ids.map((id) => [OpKind.revoke, id as number] as const);
-    const applied = await Promise.all(ops.map((op) => this.#propose(op).then(() => true, ignoreExpected)));
-    const wasExpireApplied = hasExpireCommand && applied[0] === true;
-    this.#endBatch(ids, wasExpireApplied, dueAt);
+    const wasApplied = await this.#propose([OpKind.expire, this.term, ids]).then(() => true, ignoreExpected);
+    this.#endBatch(ids, wasApplied === true, dueAt);
   }
 
   /**
@@ -328,7 +318,7 @@ export class TermExpiry {
     return others;
   }
 
-  /** Finishes a batch after its entries were applied or refused. */
+  /** Finishes a batch after its entry was applied or refused. */
   #endBatch(ids: readonly Int64[], wasExpireApplied: boolean, dueAt: number): void {
     const { clock, leases, replica, throttle } = this.#options;
     if (this.#isClosed) return;
@@ -360,7 +350,7 @@ export class TermExpiry {
   /**
    * Proposes an entry. It also measures how many deadlines are set during one commit, so that batches can keep pace.
    */
-  #propose(op: WriteOp | LeaderOp): Promise<unknown> {
+  #propose(op: LeaderOp): Promise<unknown> {
     const setBefore = this.#deadlinesSet;
     const applied = this.#options.propose(op);
     const growBatches = (): void => this.#batches.growFor(this.#deadlinesSet - setBefore);
@@ -440,11 +430,6 @@ export class TermExpiry {
     if (this.#renewals.size > 0) return nowMs;
     if (leases.size === 0) return Infinity;
 
-    // Cluster version 1 has no checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
-    if (!supports(this.#options.clusterVersion(), "leaseClock")) {
-      return Math.max(this.#checkpointedAt, this.#time.startedAt) + MAX_CHECKPOINT_MS;
-    }
-
     const isFirstOfTerm = this.#lastCheckpointTerm < this.term;
     if (isFirstOfTerm) return nowMs;
     // If all leases are being renewed, the next leader gives them their full TTL, whatever the lease clock says.
@@ -461,10 +446,10 @@ export class TermExpiry {
   }
 
   async #checkpoint(nowMs: number): Promise<void> {
-    const { clock, clusterVersion } = this.#options;
+    const { clock } = this.#options;
     this.#checkpointedAt = nowMs;
     const time = this.#time;
-    if (time === null || !supports(clusterVersion(), "leaseClock")) return;
+    if (time === null) return;
 
     const renewed = [...this.#renewals].slice(0, this.#maxRenewals);
     this.#isCheckpointing = true;
@@ -491,14 +476,13 @@ export class TermExpiry {
    * Returns the stamp of a checkpoint. It needs one if any TTL counts by the TTL clock, or if catching up waits for it.
    */
   #checkpointStamp(time: LeaderTime): Stamp | undefined {
-    const { clock, clusterVersion, wallClocks } = this.#options;
+    const { clock, wallClocks } = this.#options;
     const isAwaited = this.#catchUpWait !== undefined && !this.#isDowntimeCommitted;
     const isNeeded = this.#isTtlClockInUse || isAwaited;
-    if (!isNeeded || !supports(clusterVersion(), "ttlDowntime")) return undefined;
+    if (!isNeeded) return undefined;
 
     const stamp = time.stamp(this.term, clock.now());
-    const mustReportDowntime = !this.#isDowntimeCommitted && this.#supportsRecount;
-    if (!mustReportDowntime) return stamp;
+    if (this.#isDowntimeCommitted) return stamp;
 
     const [term, clockMs, wallMs] = stamp;
     // Null tells the store that this leader ignores downtime.
@@ -551,7 +535,7 @@ export class TermExpiry {
 
     const { clock, wallClocks } = this.#options;
     const time = this.#time;
-    if (wallClocks === undefined || time === null || !this.#areDeadlinesSet || !this.#supportsRecount) return;
+    if (wallClocks === undefined || time === null || !this.#areDeadlinesSet) return;
     const { suspendedMs } = wallClocks;
     const wasSuspended = suspendedMs > this.#suspendedMs;
     const hasMoreDowntime = wasSuspended || time.isCorrected(clock.now());
@@ -603,13 +587,8 @@ export class TermExpiry {
 
   /** Returns when to look for a suspend or corrected wall clocks next, or Infinity if no TTL depends on that. */
   #clockCheckAt(nowMs: number): number {
-    const isNeeded = this.#options.wallClocks !== undefined && this.#isTtlClockInUse && this.#supportsRecount;
+    const isNeeded = this.#options.wallClocks !== undefined && this.#isTtlClockInUse;
     return isNeeded ? nowMs + CLOCK_CHECK_MS : Infinity;
-  }
-
-  /** From cluster version 4 on, each TTL has a wall-clock deadline, so that downtime can be counted more than once. */
-  get #supportsRecount(): boolean {
-    return supports(this.#options.clusterVersion(), "ttlDeadlines");
   }
 
   // ---- fake timers --------------------------------------------------------------------------------------------------

@@ -5,7 +5,6 @@
 // revision is compacted, and holds the oldest revision that is still available.
 
 import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
 import { KeyValueAt, ListFlag, ListQueryAt } from "../commands.js";
 import type { QueryResult, ChangesResult, Compacted, KeyValue, ListQuery, Span, TimedKeyValue } from "../commands.js";
 import { fromByteString, prefixEnd } from "../keys.js";
@@ -84,8 +83,7 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
 
   const item = itemAt(view, key, view.items.get(key), revision);
   const row = item && rowOf(item, view.unknown);
-  const showsLease = item !== null && item.lease !== 0 && supports(view.clusterVersion, "leaseClock");
-  const lease = showsLease ? view.leases.get(item.lease) : undefined;
+  const lease = item === null || item.lease === 0 ? undefined : view.leases.get(item.lease);
   if (lease === undefined) return [revision, row];
 
   // A key with a lease also reports the time that it has left, if the server knows it, and the lease's TTL and id.
@@ -237,14 +235,14 @@ function keyBytesOf(row: KeyValue, item: Item): number {
   return text === item.key ? item.key.length : utf8Length(text);
 }
 
-/** `Clerk.countKeys` counts with a list of one key without its value, because older nodes accept that query too. */
+/** `Clerk.countKeys` counts with a list of one key without its value. */
 function isCountQuery(query: ListQuery): boolean {
   return query[ListQueryAt.keysOnly] && query[ListQueryAt.limit] === 1;
 }
 
 /**
  * Returns a page after which more keys follow. It adds the total number of keys within `bounds`, unless the page is of
- * an earlier revision, or the cluster version is 1.
+ * an earlier revision.
  */
 function pageWithTotal(
   view: StoreView,
@@ -252,7 +250,7 @@ function pageWithTotal(
   rows: TimedKeyValue[],
   bounds: readonly [from: string, to: string],
 ): QueryResult {
-  const hasTotal = revision === view.revision && supports(view.clusterVersion, "streams");
+  const hasTotal = revision === view.revision;
   return hasTotal ? [revision, rows, true, view.items.countIn(...bounds)] : [revision, rows, true];
 }
 

@@ -41,18 +41,8 @@ export interface Host<C, Q, A> {
   hasSmallResult?(command: C): boolean;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
-  /**
-   * Answers a query. A long poll may always get a promise. Another query may get one only if `mayHold` is true, which
-   * is the default. It is false for a client of release 0.6.0 or older. Such a client goes on sending its later writes
-   * while the query waits, so the query could see writes that were issued after it.
-   */
-  answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
-  /**
-   * Returns whether a long poll's result is a *recall*, which cancels the client's watches. Replicas compare their
-   * states now and then, and one that turns out to be wrong recalls its watches and replaces its state (rebuild.ts). A
-   * recall shows no data, so it is sent without waiting for the new state.
-   */
-  isRecall?(result: A): boolean;
+  /** Answers a query. If a query of a batch gets a promise, its client sends it again as a long poll. */
+  answer(query: Q, caller: Caller | undefined): A | Promise<A>;
   /** Returns whether a query reads only the past, which no later command changes. It may skip the read barrier. */
   isHistorical(query: Q): boolean;
   /** Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */

@@ -96,6 +96,12 @@ export function refuseTooNew<C>(
   return denials.length === 0 ? null : [Status.denied, id, denials];
 }
 
+/** Returns the reply that refuses all queries of a client which is too old (`isReadOfOldClient` in steps.ts). */
+export function refuseOldClient(id: number, queries: readonly unknown[]): Reply {
+  const message = "this client runs kvraft 0.6.0 or older, which the cluster no longer serves; upgrade the client";
+  return [Status.denied, id, queries.map((_, index): Denial => [index, message, /* isVersion */ true])];
+}
+
 /** Converts an error of the log to a reply. Rethrows any other error. */
 export function replyToError(log: ReplicatedLog, error: unknown): Reply {
   if (error instanceof NotLeaderError) return [Status.notLeader, log.id, error.leader];

@@ -35,12 +35,6 @@ export interface Read<Q> {
   readonly caller: Caller | undefined;
   /** Whether the request has a single query, which may wait a long time for its result, as a watch does. */
   readonly isLongPoll: boolean;
-  /**
-   * Whether the server may make an ordinary query wait, which the client then resends as a long poll. For example, a
-   * read of a key whose TTL has run out waits until the key is deleted. It is false for a client of release 0.6.0 or
-   * older, which would send its next writes meanwhile, so that they would overtake the query.
-   */
-  readonly mayHold: boolean;
 }
 
 /** Checks the form of a request. Its commands are checked one by one afterwards, so that a bad one fails alone. */
@@ -62,10 +56,16 @@ export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery:
   const original = Array.isArray(undefinedAt) ? withUndefined(queries, undefinedAt) : queries;
   const calls = parseList(original, isQuery) as Q[];
 
-  // For an ordinary read, the flag is null. Clients of 0.6.0 or older send false instead, which identifies them.
-  const isLongPoll = longPollFlag === true;
-  const isOldClient = longPollFlag === false;
-  return { kind: "read", calls, caller, isLongPoll, mayHold: !isOldClient };
+  return { kind: "read", calls, caller, isLongPoll: longPollFlag === true };
+}
+
+/**
+ * Whether a read comes from a client of release 0.6.0 or older, which sends false instead of null for an ordinary read.
+ * Such a client goes on sending writes while a query waits at the server, so the query could see those later writes.
+ */
+export function isReadOfOldClient(args: unknown): boolean {
+  const [, longPollFlag] = Array.isArray(args) ? (args as unknown[]) : [];
+  return longPollFlag === false;
 }
 
 function withUndefined(queries: unknown, positions: readonly unknown[]): unknown {

@@ -92,7 +92,7 @@ test("every operator action of the native port has an audit line", () => {
     // The service refuses some kinds as malformed, from any caller: etcd's, and those of a leader.
     const unlessMalformed = (error: Error): void => expect(error.message).toMatch(/malformed/);
     for (const [kind, query] of [...routed(nativeQueries(64)), ...Object.entries(queries)]) {
-      calls.set(kind, (end) => end.call("kv/KVServer.Ask", [[query], false]).catch(unlessMalformed));
+      calls.set(kind, (end) => end.call("kv/KVServer.Ask", [[query], null]).catch(unlessMalformed));
     }
     for (const [kind, command] of routed(nativeCommands(64))) {
       calls.set(kind, (end) => submit(end, command).then((reply) => (/malformed/.test(String(reply)) ? null : reply)));

@@ -143,7 +143,7 @@ export class Walk {
     const state = { isOver: false };
     const over = sending.finally(() => (state.isOver = true));
     do {
-      const renewals = [end.call("kv/KVServer.Ask", [[renewal], false])];
+      const renewals = [end.call("kv/KVServer.Ask", [[renewal], null])];
       if (!this.#options.isSharded) {
         renewals.push(etcd.call("leaseKeepAlive", { id: OTHER_LEASE }).catch((error: unknown) => error));
       }
@@ -292,7 +292,7 @@ export class Walk {
       yield flood(`the command ${kind}`, batchOf(command), (batch) => this.#request(end, batch));
     }
     for (const [kind, query] of queries) {
-      yield flood(`the query ${kind}`, batchOf(query), (batch) => end.call("kv/KVServer.Ask", [batch, false]));
+      yield flood(`the query ${kind}`, batchOf(query), (batch) => end.call("kv/KVServer.Ask", [batch, null]));
     }
   }
 

@@ -90,7 +90,6 @@ describe("a leader's queries", () => {
                 kind: "read",
                 calls: batch(left),
                 isLongPoll: false,
-                mayHold: true,
                 caller: undefined,
               })
             )[2] as []

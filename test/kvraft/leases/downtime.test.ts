@@ -187,20 +187,6 @@ test(
   }),
 );
 
-test(
-  "in cluster version 3, setting all clocks while a leader runs is no downtime",
-  story(
-    async ({ clerk, clock, errors, outage }) => {
-      await clerk.put("k", "", { ttlMs: 30_000 });
-      errors.fill(HOUR_MS);
-      await clock.sleep(5000);
-      await outage(0);
-      expect(await leftOf(clerk, "k")).toEqual(about(24_500));
-    },
-    { maxClusterVersion: 3 },
-  ),
-);
-
 describe.each([-1, 300])("wall-clock deadlines (maxRaftState %i)", (maxRaftState) => {
   const ttlMs = 100_000;
   const scenario = (tell: (world: World) => Promise<void>, options = {}) => story(tell, { maxRaftState, ...options });
@@ -302,23 +288,6 @@ describe.each([-1, 300])("wall-clock deadlines (maxRaftState %i)", (maxRaftState
       expect(await leftOf(clerk, "k")).toEqual(about(78_500));
     }),
   );
-
-  test(
-    "a key of version 3 survives an upgrade under clocks that are behind",
-    scenario(
-      async ({ clerk, clock, errors, outage }) => {
-        await clerk.put("k", "", { ttlMs });
-        const endsAt = clock.now() + ttlMs;
-        errors.fill(-HOUR_MS);
-        await outage(5000, { maxClusterVersion: 4 });
-        await clock.sleep(3000);
-        errors.fill(0);
-        await outage(5000);
-        expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
-      },
-      { maxClusterVersion: 3 },
-    ),
-  );
 });
 
 test(
@@ -333,21 +302,6 @@ test(
     const { entries } = await clerk.list("", { withTtl: true });
     expect(entries.map(({ remainingMs }) => remainingMs)).toEqual(Array(3).fill(about(5000)));
   }),
-);
-
-test(
-  "a key from before cluster version 3 ignores downtime",
-  story(
-    async ({ clerk, clock, outage }) => {
-      await clerk.put("old", "", { ttlMs: 30_000 });
-      await outage(0, { maxClusterVersion: 3 });
-      await clock.sleep(2000);
-      await clerk.put("new", "", { ttlMs: 30_000 });
-      await outage(HOUR_MS);
-      expect((await clerk.list("")).entries.map(({ key }) => key)).toEqual(["old"]);
-    },
-    { maxClusterVersion: 2 },
-  ),
 );
 
 test(
@@ -383,16 +337,15 @@ describe("a sharded store", () => {
   };
   /** How far all wall clocks are ahead. */
   let errorMs = 0;
-  const sharded = (tell: (scene: ShardScene) => Promise<void>, versionOfB?: number) =>
+  const sharded = (tell: (scene: ShardScene) => Promise<void>) =>
     shardStory(
       async (scene) => {
         errorMs = 0;
         await scene.runtime.clock.sleep(1500);
         await tell(scene);
       },
-      (group, _me, runtime: Runtime) => ({
+      (_group, _me, runtime: Runtime) => ({
         runtime: { ...runtime, timeOfDay: () => EPOCH_MS + runtime.clock.now() + errorMs },
-        maxClusterVersion: group === "b" ? versionOfB : undefined,
       }),
       1,
     );
@@ -412,41 +365,25 @@ describe("a sharded store", () => {
     }),
   );
 
-  test.each([3, 4])(
-    "a deadline survives a move to a group of version %i, and back under clocks that are behind",
-    (version) =>
-      sharded(async (scene) => {
-        const { clock } = scene.runtime;
-        const clerk = scene.clerk();
-        await clerk.put("a/k", "", { ttlMs: 100_000 });
-        const endsAt = clock.now() + 100_000;
-        await outage(scene, "a", 6000);
-        await scene.move("a/k", "b");
-        expect(await leftOf(clerk, "a/k")).toEqual(about(endsAt - clock.now()));
-        const slot = [...scene.groups["b"]!.nodes[0]!.group.slots.values()].find(({ store }) => store?.size === 1);
-        expect(slot?.store?.leases.ttlClock.save()).toHaveLength(version === 3 ? 2 : 3);
-        // A group of version 3 goes by its last stamp, so it must not see the wrong clocks.
-        if (version === 4) errorMs = -HOUR_MS;
-        await scene.move("a/k", "a");
-        errorMs = -HOUR_MS;
-        await clock.sleep(2000);
-        errorMs = 0;
-        await outage(scene, "a", 6000);
-        expect(await leftOf(clerk, "a/k")).toEqual(about(endsAt - clock.now()));
-      }, version)(),
-  );
-
   test(
-    "in a group of cluster version 2, a key ignores downtime, and runs out although leaders change",
+    "a deadline survives a move, and back under clocks that are behind",
     sharded(async (scene) => {
+      const { clock } = scene.runtime;
       const clerk = scene.clerk();
-      await clerk.put("a/k", "", { ttlMs: 6000 });
+      await clerk.put("a/k", "", { ttlMs: 100_000 });
+      const endsAt = clock.now() + 100_000;
+      await outage(scene, "a", 6000);
       await scene.move("a/k", "b");
-      for (const isThere of [true, true, true, false]) {
-        await outage(scene, "b", 10_000);
-        expect((await clerk.read("a/k")) !== null).toBe(isThere);
-        await scene.runtime.clock.sleep(2800);
-      }
-    }, 2),
+      expect(await leftOf(clerk, "a/k")).toEqual(about(endsAt - clock.now()));
+      const slot = [...scene.groups["b"]!.nodes[0]!.group.slots.values()].find(({ store }) => store?.size === 1);
+      expect(slot?.store?.leases.ttlClock.save()).toHaveLength(3);
+      errorMs = -HOUR_MS;
+      await scene.move("a/k", "a");
+      errorMs = -HOUR_MS;
+      await clock.sleep(2000);
+      errorMs = 0;
+      await outage(scene, "a", 6000);
+      expect(await leftOf(clerk, "a/k")).toEqual(about(endsAt - clock.now()));
+    }),
   );
 });

@@ -108,7 +108,7 @@ test(
         await clock.sleep(TRIP_MS);
         return store.apply(op, context);
       };
-      const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
+      const state = { leadingTerm: () => 1, readBarrier: async () => {} };
       const expiry = new LeaseExpiry({
         clock,
         leases: () => store.leases,
@@ -146,7 +146,7 @@ test.each([0, 1, 2, 3])(
           if (leases.remainingMs(leases.get(id)!, leases.clockMs) < ttlMs) shortened.push(id);
         }
       };
-      const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
+      const state = { leadingTerm: () => 1, readBarrier: async () => {} };
       // A checkpoint has room for three renewals.
       const log = { ...state, propose, maxEntryBytes: 36, isFenced: () => true, replica: { isReadable: true } };
       const expiry = (leases.listener = new LeaseExpiry({ clock, leases: () => leases, ...log }));
@@ -171,7 +171,7 @@ test.each([500, 1500])("an earlier leader's expiry that Paxos chooses after %i m
     apply([OpKind.checkpoint, 1, 0, []]);
     apply([OpKind.grant, id, 10_000]);
     const propose = (op) => clock.sleep(1000).then(() => apply(op));
-    const state = { leadingTerm: () => 2, clusterVersion: () => 4, readBarrier: async () => {} };
+    const state = { leadingTerm: () => 2, readBarrier: async () => {} };
     const log = { ...state, propose, isFenced: () => false, replica: { isReadable: true } };
     const expiry = (leases.listener = new LeaseExpiry({ clock, leases: () => leases, ...log }));
     expiry.startOrStop();

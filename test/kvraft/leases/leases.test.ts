@@ -48,11 +48,12 @@ const storyOn =
       await tell({ clerk: newClerk(), clock: runtime.clock, cluster, restart });
     });
 
-/** A leader of cluster version 1 whose proposals are never committed. */
+/** A leader whose proposals are never committed. */
 function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry: LeaseExpiry } {
   const ended: number[] = [];
-  const propose = (op: readonly unknown[]) => new Promise(() => ended.push(op[1] as number));
-  const state = { leadingTerm: () => 1, clusterVersion: () => 1, readBarrier: async () => {} };
+  const propose = (op: readonly unknown[]) =>
+    new Promise(() => op[0] === OpKind.expire && ended.push(...(op[2] as number[])));
+  const state = { leadingTerm: () => 1, readBarrier: async () => {} };
   const expiry = new LeaseExpiry({ clock, leases, ...state, propose, replica: { isReadable: true } });
   leases().listener = expiry;
   expiry.startOrStop();
@@ -99,7 +100,7 @@ test("a TTL whose shard has lost the TTL clock ends although the leader's first 
       if (++proposals === 1) throw new TimeoutError("the leader is overloaded");
       return store.apply(op as WriteOp, { rules: 2, limits: NO_LIMITS });
     };
-    const state = { leadingTerm: () => 1, clusterVersion: () => 2, readBarrier: async () => {} };
+    const state = { leadingTerm: () => 1, readBarrier: async () => {} };
     const leases = () => store.leases;
     const expiry = new LeaseExpiry({ clock, leases, ...state, propose, replica: { isReadable: true } });
     store.leases.listener = expiry;
@@ -130,17 +131,8 @@ test("a waiter that is admitted late confirms its lease before it takes the lock
       },
       delete: async () => true,
       list: async () => ({ entries: [], more: false }),
-      awaitPermit: async () => null,
-      entries: async () => {
-        // This reply takes longer than the lease's TTL.
-        if (keys.length === 1) await clock.sleep(ttlMs);
-        const key = keys.at(-1) as string;
-        const created = keys.length;
-        return { entries: [{ key, value: "", version: 1, created, modified: created }], revision: created };
-      },
-      watch: () => {
-        throw new Error("nobody is in front");
-      },
+      // The reply takes longer than the lease's TTL.
+      awaitPermit: () => clock.sleep(ttlMs).then(() => true),
       unique: () => `${keys.length}`,
     };
     const lock = await new LockQueue(store, "locks/job/").acquire("", { ttlMs }, "untilHeld");
@@ -196,7 +188,7 @@ describe.each([RAFT, PAXOS])("$name", (engine) => {
     story(async ({ clerk, clock, cluster, restart }) => {
       const keep = async (): Promise<unknown> => {
         const leader = cluster.clientEnds()[await cluster.leader()]!;
-        const reply = await leader.call<[0, 0, number[]]>("KVServer.Ask", [[[4, 7]], false]);
+        const reply = await leader.call<[0, 0, number[]]>("KVServer.Ask", [[[4, 7]], null]);
         return reply?.[2][0];
       };
       await new Client({ name: "KVServer", servers: cluster.clientEnds(), runtime: cluster.runtime }).submit([

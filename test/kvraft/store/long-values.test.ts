@@ -185,23 +185,17 @@ describe("the default limits", () => {
   });
 });
 
-test.each([
-  [2, 600 * KB, 700 * KB],
-  [3, 1500 * KB, 1700 * KB],
-])(
-  "at cluster version %i, a store with a small heap takes %i to %i bytes of long text",
-  (maxClusterVersion, ...range) =>
-    simulate({ seed: SEED }, async (simulated) => {
-      const runtime = { ...simulated, heapBytes: 8000 * KB, memoryBytes: 26_880 * KB };
-      await using kv = await openStore({ runtime, maxClusterVersion });
-      const value = "x".repeat(20 * KB);
-      let stored = 0;
-      const fill = async () => {
-        for (; ; stored += value.length) await kv.put(`k${stored}`, value);
-      };
-      await expect(fill()).rejects.toMatchObject({ code: "STORE_FULL" });
-      expect(stored).toBeGreaterThan(range[0]);
-      expect(stored).toBeLessThan(range[1]);
-      expect(await kv.get("k0")).toBe(value);
-    }),
-);
+test("a store with a small heap takes long text up to its share of the memory", () =>
+  simulate({ seed: SEED }, async (simulated) => {
+    const runtime = { ...simulated, heapBytes: 8000 * KB, memoryBytes: 26_880 * KB };
+    await using kv = await openStore({ runtime });
+    const value = "x".repeat(20 * KB);
+    let stored = 0;
+    const fill = async () => {
+      for (; ; stored += value.length) await kv.put(`k${stored}`, value);
+    };
+    await expect(fill()).rejects.toMatchObject({ code: "STORE_FULL" });
+    expect(stored).toBeGreaterThan(1500 * KB);
+    expect(stored).toBeLessThan(1700 * KB);
+    expect(await kv.get("k0")).toBe(value);
+  }));

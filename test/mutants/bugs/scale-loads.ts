@@ -42,8 +42,8 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("expiry-beyond-an-entry", "a batch of expiries ignores the largest size of an entry", 100, [
     KEEPER,
-    "Math.min(maxKeys, this.#maxIds)",
-    "maxKeys",
+    "Math.min(this.#batches.maxKeys, this.#maxIds)",
+    "this.#batches.maxKeys",
   ]),
   expiring("expiry-proposed-again", "a leader proposes an expiry again while it is in the log", 200, [
     KEEPER,

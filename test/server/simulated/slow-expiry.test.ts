@@ -125,14 +125,15 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(value).toBe("");
     }));
 
-  test("the read of a 0.6.0 client is not held, because its later put would overtake it", () =>
+  test("the read of a 0.6.0 client is refused, because its later put would overtake it if it were held", () =>
     withCluster(options, async (world) => {
       const { cluster, client, clock, leader } = world;
       await client.clerk.put("brief", "first", { ttlMs: 1000 });
       stallDisks(world);
       await clock.sleep(5000);
       const ask = cluster.node(leader).groupOf("kv").service.service.handlers.get("Ask");
-      expect(await ask([["brief"], false])).toEqual([Status.ok, leader, [["first", expect.any(Number)]]]);
+      const refusal = (index) => [index, expect.stringContaining("upgrade the client"), /* isVersion */ true];
+      expect(await ask([["brief", "other"], false])).toEqual([Status.denied, leader, [refusal(0), refusal(1)]]);
     }));
 
   test("a mass expiry holds no read", () =>
