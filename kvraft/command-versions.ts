@@ -1,14 +1,20 @@
 // The cluster version that each command and query needs.
 
 import { Internal } from "../runtime/index.js";
-import { SINCE } from "../service/internal.js";
+import { MIN_SERVING_VERSION, SINCE, VersionError, versionTooLow } from "../service/internal.js";
 import { minClusterVersion } from "./command-table.js";
 import { ListQueryAt, QueryKind, type Query } from "./commands.js";
 
 /** Returns the cluster version that a client must confirm before it sends this query, or 0 if it need not ask. */
 export function minVersionOfQuery(query: Query): number {
   if (typeof query === "string") return 0;
+  // A server of 0.13.0 below this version would answer without the TTLs that the flags ask for.
   return query[0] === QueryKind.list && query[ListQueryAt.flags] !== undefined ? SINCE.listFlags : 0;
+}
+
+/** Returns the error for a reply that shows a server of 0.13.0 whose cluster version, `inForce`, is too low. */
+export function belowServingVersion(inForce: number): VersionError {
+  return new VersionError(versionTooLow(MIN_SERVING_VERSION, inForce, /* isCluster: */ true));
 }
 
 /**

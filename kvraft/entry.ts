@@ -15,14 +15,14 @@ export interface Entry {
   readonly modified: number;
   /**
    * The lease that the key was put with. Pass it to `put` to keep the key attached. It is reported only by
-   * `entry()`, from cluster version 2 on, and by a list with `withTtl`, from cluster version 3 on.
+   * `entry()` and by a list with `withTtl`.
    */
   readonly lease?: { readonly id: number };
   /** The full TTL of the key or of its lease. It is reported like `lease`. */
   readonly ttlMs?: number;
   /**
    * The milliseconds until the key expires, unless its lease is renewed first. It is 0 if the key is overdue, and
-   * missing for a permanent key. Only `entry()` and a list with `withTtl` report it, from cluster version 3 on.
+   * missing for a permanent key. Only `entry()` and a list with `withTtl` report it.
    */
   readonly remainingMs?: number;
 }

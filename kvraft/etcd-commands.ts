@@ -1,4 +1,4 @@
-// The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction,
+// The store's commands with etcd's semantics: nested transactions over ranges, compaction,
 // and leases with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the
 // log format.
 //

@@ -105,7 +105,7 @@ export function prefixEnd(prefix: string): string {
   return [prefix.slice(0, end - 1), String.fromCharCode(prefix.charCodeAt(end - 1) + 1)].join("");
 }
 
-// ---- keys in cluster version 1 --------------------------------------------------------------------------------------
+// ---- keys in old data of cluster version 1 --------------------------------------------------------------------------
 //
 // Cluster version 1 sorts keys as JavaScript compares strings, by UTF-16 code units. Version 2 sorts them by their
 // bytes. The orders differ in one respect: UTF-16 puts U+E000 to U+FFFF after the characters above U+FFFF.
@@ -116,7 +116,7 @@ export function prefixEnd(prefix: string): string {
 //   upgrade.
 //
 // When the version rises, each node converts and reorders the keys with shifted bytes. They keep their values, leases
-// and history, and watches continue. A list or a transaction in progress starts over, and a scan fails with COMPACTED.
+// and history.
 
 const BYTES_TO_SHIFT = /[\xee\xef]|(?<=\xf4\x8f[\xba\xbb])[\x80-\xbf]/g;
 const SHIFTED_BYTE = /[\u0100-\u01ff]/;

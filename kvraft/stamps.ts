@@ -1,4 +1,4 @@
-// Stamps: the leader's timestamps on log entries, from cluster version 3 on. They advance the *TTL clock*, the
+// Stamps: the leader's timestamps on log entries. They advance the *TTL clock*, the
 // replicated clock by which keys expire. It also counts the time without a leader (store/leases/ttl-clock.ts).
 //
 // A stamp follows the last element of its command, where command-table.ts lets no client put one.
@@ -13,7 +13,7 @@ export type Stamp = readonly [
   /** At that moment, the wall clocks of a majority showed at most this time. 0 if the leader does not know them. */
   wallMs: number,
   /**
-   * From cluster version 4 on, a leader that has just measured downtime reports it here, in the periodic entry that
+   * A leader that has just measured downtime reports it here, in the periodic entry that
    * logs its clocks (a checkpoint). A leader that is configured to ignore downtime reports null. Other stamps lack the
    * field.
    */

@@ -1,4 +1,4 @@
-// The wire format of watch streams, which exist from cluster version 2 on.
+// The wire format of watch streams.
 //
 // A stream multiplexes all watches and lock waiters of one client over a single long poll. It lives in the leader's
 // memory and is not replicated. The client names it by a random token, and the first subscription creates it. The
@@ -114,8 +114,7 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.repeated, position: number];
 
 /**
- * To say that it understands the event `repeated`, a client ends its tokens with this character, which no random token
- * has. A further field would not do, because release 0.4.0 refuses a query that has one.
+ * A client ends its tokens with this character, because a server of 0.13.0 sends the event `repeated` only then.
  */
 export const REPEATS_SUFFIX = "~";
 
@@ -129,15 +128,14 @@ export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3, recall: 
 export const RepeatedEventAt = { id: 0, kind: 1, position: 2 } as const;
 export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
-// ---- how a client learns that the server has streams ----------------------------------------------------------------
+// ---- probes ---------------------------------------------------------------------------------------------------------
 
 /**
- * Before it watches, a client sends a *probe*, the ordinary query `[QueryKind.changes, prefix, 0]` of commands.ts. A
- * leader that serves streams appends this flag to its reply. Older clients ignore the flag.
+ * Before it watches, a client sends a *probe*, the ordinary query `[QueryKind.changes, prefix, 0]` of commands.ts. The
+ * leader appends this flag to its reply, and then the cluster version, which a shard mover of 0.13.0 reads. Only a
+ * server of 0.13.0 at cluster version 1 omits the flag.
  */
 export const HAS_STREAMS = 1;
-/** From cluster version 3 on, the reply to a probe also has the cluster version, at this position. */
-export const PROBE_VERSION_AT = 3;
 
 // ---- checking queries -----------------------------------------------------------------------------------------------
 

@@ -11,8 +11,7 @@ export interface KvCallOptions extends CallOptions {
 }
 
 /**
- * Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes (by UTF-16 in cluster
- * version 1).
+ * Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes.
  */
 export interface RangeOptions {
   /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
@@ -48,7 +47,7 @@ export interface ListOptions extends KvCallOptions, RangeOptions {
   readonly at?: number;
   /**
    * Returns the keys in descending order. The bounds follow that order: `from` and `after` are then upper bounds, so
-   * the last key of a page still leads to the next page. It needs cluster version 3.
+   * the last key of a page still leads to the next page.
    */
   readonly reverse?: boolean | undefined;
   /**
@@ -66,11 +65,10 @@ export interface IncrementBounds {
   readonly atMost?: number | undefined;
 }
 
-/** Options of `Clerk.increment`. Its bounds need cluster version 5. */
+/** Options of `Clerk.increment`. */
 export interface IncrementOptions extends KvCallOptions, IncrementBounds {
   /**
-   * The TTL of the counter, if this call creates it. An existing key keeps its own TTL, or none. It needs cluster
-   * version 3.
+   * The TTL of the counter, if this call creates it. An existing key keeps its own TTL, or none.
    */
   readonly ttlMs?: number | undefined;
 }

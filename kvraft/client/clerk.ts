@@ -22,14 +22,12 @@ import {
   rejectAtCaller,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
+import { Client, DISPOSE_TIMEOUT_MS } from "../../service/internal.js";
 import type { BatcherPool, ClientOptions, Reads } from "../../service/internal.js";
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
 import type { ReadResult, ResultOf, Value } from "../commands.js";
 import { entryOfResult, type Changes, type Entry } from "../entry.js";
-import { sumOf } from "../store/refusals.js";
-import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known } from "./arguments.js";
 import { incrementWithinBounds } from "./bounded-increment.js";
 import { sizeOf } from "./request-size.js";
@@ -43,20 +41,10 @@ import type {
   PutOptions,
   TransactionOptions,
 } from "./call-options.js";
-import {
-  accepted,
-  requestOptionsOf,
-  query,
-  readOptionsOf,
-  remainingOptionsOf,
-  submit,
-  textOf,
-  type StoreClient,
-} from "./calls.js";
+import { accepted, requestOptionsOf, query, readOptionsOf, submit, textOf, type StoreClient } from "./calls.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
 import { SharedContention } from "./transactions/shared-contention.js";
-import { FinalCommits } from "./transactions/final-commits.js";
 import type { Clerk } from "./contract.js";
 import { exactSource, follow, type Followed, type FollowOptions } from "./watches/follow.js";
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
@@ -174,8 +162,7 @@ export class PlainClerk implements Clerk {
     const ttlMs = op[PutAt.ttlMs];
     if (ttlMs === undefined) return this.#write(name, op, options);
 
-    // The command `put` takes a TTL only from cluster version 2 on. The command `putFor` has the same effect in every
-    // version, so it is sent instead. It needs the id of the lease that implements the TTL, which `putOf` has chosen.
+    // `putFor` needs the id of the lease that implements the TTL, which `putOf` has chosen.
     return this.#write(name, [OpKind.putFor, key, op[PutAt.value], op[PutAt.lease] as number, ttlMs], options);
   }
 
@@ -196,29 +183,8 @@ export class PlainClerk implements Clerk {
     const hasBounds = options.atLeast !== undefined || options.atMost !== undefined;
     if (hasBounds) return await incrementWithinBounds(this.client, key, by, lifetime, options);
 
-    const { clock } = this.runtime;
-    const beganAt = clock.now();
-
-    try {
-      const [, sum] = await this.#write(name, [OpKind.increment, key, by, ...lifetime], options);
-      return sum;
-    } catch (error) {
-      const isUnsupported = error instanceof VersionError && !error.maybeApplied;
-      const hasTtl = lifetime.length > 0;
-      if (!isUnsupported || hasTtl) throw error;
-    }
-
-    // Cluster version 1 has no increment command, so a transaction reads the key and puts the sum. On a hot key,
-    // transactions take turns, so this is still fair.
-    const add = async (tx: Transaction): Promise<number> => {
-      const sum = accepted(name, key, sumOf((await tx.entry(key))?.value, by));
-      tx.put(key, String(sum));
-      return sum;
-    };
-    return this.#transact(name, add, {
-      ...remainingOptionsOf(clock, beganAt, options),
-      onRevision: options.onRevision,
-    });
+    const [, sum] = await this.#write(name, [OpKind.increment, key, by, ...lifetime], options);
+    return sum;
   }
 
   async touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean> {
@@ -291,12 +257,8 @@ export class PlainClerk implements Clerk {
 
   async transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
     if (typeof body !== "function") throw mustBe("the body of a transaction", "a function", body);
-    return await this.#transact("transaction", body, options);
-  }
-
-  #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions): Promise<T> {
     this.#transactionContext ??= this.#makeTransactionContext();
-    return runTransaction(this.#transactionContext, name, body, options);
+    return await runTransaction(this.#transactionContext, "transaction", body, options);
   }
 
   #makeTransactionContext(): TransactionContext {
@@ -316,7 +278,6 @@ export class PlainClerk implements Clerk {
     return {
       client: this.client,
       newLease: this.#newTtlLeaseId,
-      finalCommits: new FinalCommits(this.client),
       contention: new SharedContention(contentionStore),
     };
   }
@@ -456,8 +417,6 @@ export class PlainClerk implements Clerk {
    */
   onRestored(isLost?: (key: string) => boolean): void {
     this.#leases.loseAll(isLost);
-    // Transactions remember which commands the store supports, but the restored store may have a lower version.
-    this.#transactionContext?.finalCommits.onRestored();
   }
 
   /**
@@ -467,13 +426,6 @@ export class PlainClerk implements Clerk {
   useLocalLeases(isWorking: () => boolean): (id: number | bigint) => boolean {
     this.#leases.areKeptByStore = isWorking;
     return (id) => typeof id === "number" && this.#leases.isRenewing(id);
-  }
-
-  /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
-  async clusterVersion(prefix: string, options: CallOptions): Promise<number> {
-    // A query for the changes from revision 0 returns at once, and from version 3 on its reply includes the version.
-    const probe = await query(this.client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
-    return probe[PROBE_VERSION_AT] ?? 0;
   }
 
   /** Counts a range on the server. */

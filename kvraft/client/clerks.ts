@@ -72,14 +72,11 @@ export class Clerks implements AsyncDisposable {
   }
 
   /**
-   * @internal Handles a cluster that was restored from a backup. That cluster has no sessions, may not know the locks
-   * and leases of these clerks, and may have a lower cluster version.
+   * @internal Handles a cluster that was restored from a backup. That cluster has no sessions, and may not know the
+   * locks and leases of these clerks.
    */
   onRestored(): void {
     this.#batchers.retireSessions();
-    // The next watch must ask again whether the cluster supports watch streams.
-    this.#streams.plain.forgetSupport();
-
     for (const facade of this.#openClerks) facade.plain.onRestored();
   }
 

@@ -50,9 +50,6 @@ import type { WatchOptions } from "./watches/watch.js";
  * the value between them. The store must have compacted that revision, and must also have lost the result that it
  * logged for the read. It loses that result if the Clerk's session expires during an outage, or if another client grows
  * the value beyond 1 MiB meanwhile.
- *
- * Some features need a minimum *cluster version*. That is the feature level at which the whole cluster runs, as in
- * etcd. It rises once all nodes have been upgraded.
  */
 export interface Clerk {
   /**
@@ -101,9 +98,8 @@ export interface Clerk {
   putJSON(key: string, value: unknown, options?: PutOptions): Promise<void>;
   /**
    * Atomically adds the integer `by` (default: 1) to the decimal integer that the key holds, and returns the sum. An
-   * absent key counts as 0, and a key keeps its TTL or lease. In cluster version 1 it runs as a transaction, which is
-   * slower and, like a put, makes the key permanent. With `ttlMs`, a counter that this call creates expires after that
-   * time.
+   * absent key counts as 0, and a key keeps its TTL or lease. With `ttlMs`, a counter that this call creates expires
+   * after that time.
    * @throws OutOfBoundsError if the sum would be below `atLeast` or above `atMost`. The key then stays as it is.
    * @throws NotIntegerError if the key holds anything but an integer.
    * @throws OverflowError if the sum is not a safe integer.
@@ -118,7 +114,7 @@ export interface Clerk {
   increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
   /**
    * Makes the key expire `ttlMs` from now, in place of any TTL or lease that it had, and returns whether it exists. The
-   * value stays, but this is a write: it raises the key's version, and watches see a put. It needs cluster version 3.
+   * value stays, but this is a write: it raises the key's version, and watches see a put.
    *
    * @example
    * ```ts
@@ -152,7 +148,7 @@ export interface Clerk {
    * Compare-and-swap: writes only if the key is at `version`. Version 0 means that the key must not exist.
    *
    * If the result's `ok` is true, its `version` is the new version. Otherwise nothing was written, and `version` is the
-   * stored version, or 0 if the key does not exist. `ttlMs` and `lease` need cluster version 2.
+   * stored version, or 0 if the key does not exist.
    *
    * @example
    * ```ts
@@ -215,7 +211,7 @@ export interface Clerk {
    * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own
    * revision, and refuses `at` and `onRevision`.
    * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has
-   * changed. In cluster version 1, the compaction alone may be enough.
+   * changed.
    *
    * @example
    * ```ts
@@ -267,8 +263,7 @@ export interface Clerk {
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: TransactionOptions): Promise<T>;
   /**
    * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`.
-   * {@link Clerk.transaction} is built on this primitive. Each list may have up to 10,000 elements, or 1,024 below
-   * cluster version 6.
+   * {@link Clerk.transaction} is built on this primitive. Each list may have up to 10,000 elements.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example

@@ -1,8 +1,7 @@
 // Estimates the size of the Clerk's requests, and reports transactions that are too large.
 
 import { InvalidArgumentError, isBytes, utf8Length } from "../../runtime/index.js";
-import { SINCE, VersionError } from "../../service/internal.js";
-import { MAX_SMALL_TRANSACTION_OPS, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
+import { MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
 
 /** Measuring a string as UTF-8 takes time, so a string below this length counts as one byte for each character. */
 const LONG_TEXT = 1024;
@@ -25,17 +24,4 @@ export function checkTransactionBytes(transaction: WriteOp): void {
   if (bytes <= MAX_TRANSACTION_BYTES) return;
   const limit = `${MAX_TRANSACTION_BYTES >> 20} MiB`;
   throw new InvalidArgumentError(`a transaction may take at most ${limit}; this one takes ${bytes} bytes, so split it`);
-}
-
-/**
- * Takes the error with which a large transaction has failed. If the cause is that the cluster version allows only small
- * transactions, returns an error that says so, with `found` as the description of the size. Otherwise returns `error`.
- */
-export function explainLargeTransaction(error: unknown, found: string): unknown {
-  if (!(error instanceof VersionError) || error.maybeApplied) return error;
-  return new InvalidArgumentError(
-    `below cluster version ${SINCE.largeTransactions}, a transaction may read at most ${MAX_SMALL_TRANSACTION_OPS} ` +
-      `keys and write as many; ${found}. Split it, or let the version rise: upgrade and start all nodes, or the ` +
-      "process that owns a shared store, and remove maxClusterVersion if it is set",
-  );
 }

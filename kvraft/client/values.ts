@@ -21,7 +21,7 @@ export interface Lifetime {
    * (`LEASE_ENDED`).
    */
   readonly lease?: LeaseId | undefined;
-  /** The key keeps its lease, or the time that its TTL has left. A new key is permanent. It needs cluster version 3. */
+  /** The key keeps its lease, or the time that its TTL has left. A new key is permanent. */
   readonly keepTtl?: boolean | undefined;
 }
 

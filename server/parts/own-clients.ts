@@ -90,12 +90,7 @@ export class OwnClients {
         throw new InvalidArgumentError(`group "${group.name}" is a key/value group; use clerkOf("${group.name}")`);
       }
 
-      // The client compares two versions of the state machine, which are called its "rules": the one that a command
-      // needs, and the one that this node has active.
-      const versionGate = {
-        minRules: (command: unknown) => group.stateMachine?.minRules?.(command),
-        localRules: () => group.service.versions.rules,
-      };
+      const versionGate = { minRules: (command: unknown) => group.stateMachine?.minRules?.(command) };
       const clientOptions = { name: GROUP_SERVICE, servers: this.#serversUnlessClosing(group), gate: versionGate };
       return new GroupClient(group, { ...this.#commonOptions(group), ...clientOptions });
     });

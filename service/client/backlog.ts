@@ -9,8 +9,8 @@ import { BASE_REQUEST_BYTES } from "./send-window.js";
 import { MAX_COMMANDS } from "../entries.js";
 
 /**
- * Nodes before 0.11.0 hang up on a message of more than 65,536 values (numbers, strings, arrays and so on). The calls
- * of a request may have this many, which leaves room for the rest of the message.
+ * A node limits the values (numbers, strings, arrays and so on) in a message; see transport/limits/values.ts. The calls
+ * of a request may have this many, which is well below that limit.
  */
 const MAX_VALUES = 65_000;
 

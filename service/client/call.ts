@@ -80,13 +80,6 @@ export interface CallOwner {
    */
   onRouted(): void;
   /**
-   * @internal A router calls this just before a command fails with a VersionError, because its replica group has not
-   * been upgraded far enough. The client can call `takeBack` to remove its other unsent commands for that shard from
-   * the router, and gets them in order. It does so if the failed command will be replaced, and they must not overtake
-   * it.
-   */
-  onTooNew(call: Call, takeBack: () => Call[]): void;
-  /**
    * Offers the client a less crowded batcher for its commands that are still queued, of which there are `count`. The
    * client refuses by returning false if moving could reorder its commands: if some would stay behind, or if a copy of
    * a failed command may still be in the network.

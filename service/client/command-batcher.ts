@@ -55,7 +55,6 @@ const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
 /** How a request was sent. */
 interface Attempt {
-  readonly isPipelined: boolean;
   /** Whether one of its commands had been sent before. */
   readonly isResend: boolean;
   /** Whether it is a part of a split request, and further parts follow. */
@@ -220,7 +219,7 @@ export class CommandBatcher extends Batcher {
     try {
       reply = await (early === undefined ? this.#sendUnpipelined(request) : this.#awaitPipelined(request, early));
     } catch (error) {
-      return this.#recover(error, request, { isPipelined: early !== undefined, isResend, hasMore });
+      return this.#recover(error, request, { isResend, hasMore });
     }
 
     // "refused" means that no server's log accepts this request as an entry, for example because of its size. So no
@@ -245,14 +244,7 @@ export class CommandBatcher extends Batcher {
   }
 
   /** Sends a request again in a form that avoids an error. @throws the error, if there is no such form */
-  async #recover(error: unknown, request: Request, { isPipelined, isResend, hasMore }: Attempt): Promise<boolean> {
-    if (isPipelined && error instanceof RemoteError && !isReplyTooLarge(error)) {
-      // The new leader may run an earlier release, which cannot take pipelined requests. So turn pipelining off for
-      // this session, and resend. If the error has another cause, it will occur again.
-      this.#pipeline.disable();
-      return this.#sendCommands(request);
-    }
-
+  async #recover(error: unknown, request: Request, { isResend, hasMore }: Attempt): Promise<boolean> {
     // A RemoteError comes from a server, which may have applied the commands first. After a resend, they may have been
     // applied whatever the error is.
     if (error instanceof KvraftError) error.maybeApplied ||= isResend || error instanceof RemoteError;

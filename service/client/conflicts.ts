@@ -58,11 +58,6 @@ export class Conflicts {
     claim.untilOver = this.#claimedIncrements.hold(claim, key, AS_KEY, claim.untilOver);
   }
 
-  /** Claims all keys and prefixes of a command for writing. */
-  claimKeysOf(claim: Ticket, command: Call): void {
-    claim.untilOver = holdAll(claim, command, this.#claimedWrites, this.#claimedIncrements, claim.untilOver);
-  }
-
   get hasClaimedKeys(): boolean {
     return !this.#claimedReads.isEmpty || !this.#claimedWrites.isEmpty || !this.#claimedIncrements.isEmpty;
   }

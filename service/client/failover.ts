@@ -197,7 +197,7 @@ export class Failover {
 
   /**
    * If the time `dueAtMs` has come, probes all servers but the suspect for a new leader. Returns the milliseconds until
-   * the next check. A probe asks to end a session that does not exist: in every release a follower refuses that at
+   * the next check. A probe asks to end a session that does not exist: a follower refuses that at
    * once, and only a leader with a majority answers "expired".
    */
   #sendProbesIfDue(dueAtMs: number, suspect: number, nowMs: number): number {

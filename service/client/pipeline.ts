@@ -7,9 +7,7 @@
 // (server/sequencer.ts). If the head's early copy fails, the batcher retries it as an ordinary request, and the later
 // ones are sent again once it has ended.
 //
-// A session uses pipelining only if the leader has offered it when it opened the session. Releases up to 0.5.0 do not
-// support it. If such a server takes over as leader, it rejects a pipelined request, and pipelining stays off until the
-// client opens a new session, which it does after ten seconds without a write.
+// A session uses pipelining only if the leader has offered it when it opened the session.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";

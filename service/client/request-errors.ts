@@ -22,7 +22,7 @@ export function deny(calls: readonly Call[], denials: readonly Denial[], isResen
 
 /** Returns the error for a denial. `Denial` in messages.ts has a table of the four kinds. */
 function errorOf([, why, isVersion, permanentCode]: Denial): KvraftError {
-  // For the sake of old clients, the code of a temporary condition is sent in the field `isVersion`.
+  // The code of a temporary condition is sent in the field `isVersion`.
   const temporaryCode = typeof isVersion === "string" ? isVersion : undefined;
   const code = temporaryCode ?? permanentCode;
 

@@ -25,12 +25,6 @@ export class Ticket implements Holder {
    * counts the ones that it has passed, so that it can resume there.
    */
   namesPassed = 0;
-  /**
-   * How often a claim had taken back its keys when `namesPassed` was counted. If that happens again, the count is void.
-   */
-  reclaimsSeen = 0;
-  /** Whether a claim has let go of its barriers before its end (`Claim.yieldKeys`). */
-  hasYielded = false;
 
   constructor(sequence: number, call: Call | undefined, onBlocking?: () => void) {
     this.sequence = sequence;

@@ -35,7 +35,7 @@ export class VersionCheck {
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
    */
   async check(calls: readonly Call[]): Promise<boolean> {
-    // kvraft's own state machines use the cluster version as their version. A store that is embedded in a program
+    // kvraft's own state machines use the cluster version as their version. A shared store whose owner runs 0.13.0
     // raises that version only on demand, so the request then also says which version the calls need.
     const isForLeader = true;
     const usesClusterVersion = this.#options.gate?.followsClusterVersion === true;
@@ -44,12 +44,10 @@ export class VersionCheck {
     if (reply?.[0] !== Status.ok) return false;
 
     // Read `servers` only now, because member discovery may have replaced the list during the request.
-    const { gate, servers } = this.#options;
+    const { servers } = this.#options;
     const report = reply[OkReplyAt.answers] as VersionReport;
     const versionInForce = report[VERSION_IN_FORCE_AT] ?? FIRST_RULES;
-    // A leader of release 0.1.0 does not report the version in force. A replica in this process may know it.
-    const localVersion = gate?.localRules?.() ?? 0;
-    servers.rules = Math.max(servers.rules, versionInForce, localVersion);
+    servers.rules = Math.max(servers.rules, versionInForce);
 
     for (const call of calls.filter(this.isTooNew)) {
       const needed = this.#minVersionOrFail(call);

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
-import { factsOf, isQuick, isShardKind, minClusterVersion } from "../../kvraft/command-table.js";
-import { FIRST_SHARD_KIND, isRefusal, OpKind, Refused, type WriteOp } from "../../kvraft/commands.js";
+import { factsOf, isQuick, isShardKind } from "../../kvraft/command-table.js";
+import { isRefusal, OpKind, Refused, type WriteOp } from "../../kvraft/commands.js";
 import { KvStore } from "../../kvraft/internal.js";
 import { Internal, runToEnd } from "../../runtime/index.js";
-import { CLUSTER_VERSION, NO_LIMITS, SINCE } from "../../service/internal.js";
+import { CLUSTER_VERSION, NO_LIMITS } from "../../service/internal.js";
 import { RepairKind, ShardKind } from "../../shards/internal.js";
 import { COMMAND_SAMPLES, ETCD_PUT, sampleCommand } from "../harness/samples.js";
 
@@ -56,10 +56,5 @@ describe("the numbers of the kinds", () => {
     expect(Object.values(OpKind).filter(isShardKind)).toEqual([]);
     expect(Object.values({ ...ShardKind, ...RepairKind }).filter((kind) => !isShardKind(kind))).toEqual([]);
     expect(new Set(NAMES.map((name) => factsOf(sampleCommand(name)))).size).toBe(NAMES.length);
-  });
-
-  test("only those of the shards need the shards' cluster version", () => {
-    const versions = [FIRST_SHARD_KIND - 1, ShardKind.routed].map((kind) => minClusterVersion([kind] as never));
-    expect(versions).toEqual([1, SINCE.shards]);
   });
 });

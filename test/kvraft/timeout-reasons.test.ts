@@ -44,15 +44,14 @@ test("it names the servers if they are down", () =>
     await expectReason(callsOf(clerk), /4000 ms\. server \d: .*no answer/);
   }));
 
-test.each([1, 2])("it blames no server for a held lock or a slow function (cluster version %i)", (maxClusterVersion) =>
-  clerkStory(2, { maxClusterVersion }, async ({ clerk, cluster, runtime }) => {
+test("it blames no server for a held lock or a slow function", () =>
+  clerkStory(2, {}, async ({ clerk, cluster, runtime }) => {
     // The failures of an earlier outage are no reason.
     cluster.shutdownAll();
     await Promise.all(callsOf(clerk).map(errorOf));
     cluster.startAll();
     await expectNoReason(clerk, runtime.clock);
-  }),
-);
+  }));
 
 test("it names the servers if they go down while the call waits for a held lock", () =>
   clerkStory(2, {}, async ({ clerk, cluster, runtime }) => {

@@ -271,13 +271,16 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
       }),
     );
 
-    test("if the leader rejects pipelined requests, as release 0.5.0 does", SLOW, () =>
+    test("if the leader fails on one pipelined request", SLOW, () =>
       forSeeds(SEEDS, async (runtime) => {
         const { link, stream } = distantJournal(runtime);
-        link.deliver = (end, method, args) =>
-          end.call(method, isPipelined(method, args) && link.pipelined > 30 ? [] : args);
-        expect(await stream(200)).toEqual([]);
-        expect(link.pipelined).toBeLessThan(60);
+        let count = 0;
+        let failingSeq;
+        link.deliver = (end, method, args) => {
+          if (isPipelined(method, args) && ++count === 30) failingSeq = args[2];
+          return end.call(method, method.endsWith("Request") && args[2] === failingSeq ? [] : args);
+        };
+        expect(await stream(200)).toEqual(["HANDLER_FAILED"]);
       }),
     );
 

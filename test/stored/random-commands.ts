@@ -1,5 +1,5 @@
 // Random commands of every kind that a client can put into a store's log, including ones that the store must refuse.
-import { isCommandFor, minClusterVersion } from "../../kvraft/command-table.js";
+import { isCommandFor } from "../../kvraft/command-table.js";
 import { Field, INCREMENT_STEP, KEEP_LEASE, MAX_SMALL_TRANSACTION_OPS, OpKind, RANGE } from "../../kvraft/commands.js";
 import type {
   Condition,
@@ -16,6 +16,7 @@ import { CompareTarget, PutFlag, StepKind } from "../../kvraft/etcd-commands.js"
 import type { Branches, EtcdCompare, EtcdStep, Int64 } from "../../kvraft/etcd-commands.js";
 import type { Random } from "../../runtime/index.js";
 import { randomKey, randomText, randomValue } from "../harness/contents.js";
+import { firstVersionOf } from "./first-versions.js";
 
 /** All keys are in one folder, so that a shard takes every command. */
 export const FOLDER = "log/";
@@ -39,7 +40,7 @@ export class RandomCommands {
   next(clusterVersion: number, place: "alone" | "shard"): WriteOp {
     for (;;) {
       const op = this.#command();
-      if (isCommandFor(place, op) && minClusterVersion(op) <= clusterVersion) return op;
+      if (isCommandFor(place, op) && firstVersionOf(op) <= clusterVersion) return op;
     }
   }
 

@@ -128,7 +128,7 @@ export class ClockPoll {
       // The replies are taken to date from the middle of the poll, which turns their times of day into offsets.
       const at = (beganAt + runtime.clock.now()) / 2;
       const readings = [...replies.values()].map(({ steady, wall }) => ({ filtered: steady - at, wall: wall - at }));
-      // Only processes of releases up to 0.13.0 read `isConfirmed`.
+      // Only processes of 0.13.0 read `isConfirmed`.
       const isConfirmed = this.#clock.decide(readings, lastMs);
       const timeMs = Math.round(at + this.#clock.offset);
       const result = { poll: pollId, timeMs, isConfirmed, voters: [...replies.keys()], ...this.#originFields(at) };

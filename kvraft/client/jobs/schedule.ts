@@ -3,9 +3,9 @@
 //
 // A job's periods start at the multiples of `periodMs` since the Unix epoch, plus `offsetMs`.
 //
-// `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and
-// write only that key. `.schedule` adds the period and the offset, and repeats that number. If the two numbers differ,
-// such a client has written `.last` since.
+// `.last` holds the start of the last period that is done, as a decimal number. `.schedule` adds the period and the
+// offset, and repeats that number. Early releases stored only `.last`, so in their data `.schedule` may be missing, or
+// have another number.
 //
 // A program may start a job with another schedule than the stored one:
 //
@@ -45,8 +45,7 @@ export interface Progress {
   /** The schedule under which `lastMs` was written, if that is known. */
   readonly schedule: Schedule | undefined;
   /**
-   * The start of the next period under the stored schedule. It is undefined if a client of an earlier release wrote
-   * `lastMs`.
+   * The start of the next period under the stored schedule. It is undefined if `lastMs` was stored without `.schedule`.
    */
   readonly nextMs: number | undefined;
   readonly notes: ClockNotes;
@@ -88,7 +87,7 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
   const first = after(hasRun(lastMs, stored.notes) ? lastMs + shorterPeriodMs / 2 : (stored.notes.originMs as number));
 
   if (old === undefined) {
-    // The old schedule is unknown, because a client of an earlier release wrote `.last`. If that time is no start of a
+    // The old schedule is unknown, because `.last` was stored without it. If that time is no start of a
     // period under this schedule, the schedule must have changed, and the job catches up on the current period only.
     const isChanged = periodStart(schedule, lastMs) !== lastMs;
     return isChanged ? Math.max(first, periodStart(schedule, nowMs)) : first;
@@ -119,7 +118,7 @@ export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSig
     return { version, lastMs, schedule, nextMs, notes: Object.fromEntries(notes) as ClockNotes };
   }
 
-  // A client of an earlier release has written `.last` without `.schedule`. The stored schedule is taken to be still in
+  // `.last` was stored without `.schedule`. The stored schedule is taken to be still in
   // use if `lastMs` is the start of one of its periods.
   const isUnchanged = schedule !== undefined && periodStart(schedule, lastMs) === lastMs;
   return { version, lastMs, schedule: isUnchanged ? schedule : undefined, nextMs: undefined, notes: {} };

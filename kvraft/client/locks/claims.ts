@@ -3,7 +3,7 @@
 //
 // The key's name is "ID@HOST:PID:TIME", and for a semaphore ":PERMITS" follows. The key's value cannot hold the claim,
 // because an election publishes that value to its observers. A wait queue is ordered by the creation revisions of its
-// keys and not by their names, so a claim does not affect who gets the lock, even among clients of earlier releases.
+// keys and not by their names, so a claim does not affect who gets the lock.
 
 import { timeOfDay, type Runtime } from "../../../runtime/index.js";
 
@@ -29,7 +29,7 @@ export function claimSuffix(runtime: Runtime, permits: number): string {
   return permits === 1 ? claim : `${claim}:${permits}`;
 }
 
-/** Returns null for a key without a claim, such as one of release 0.2.0 or of an etcd client. */
+/** Returns null for a key without a claim, such as one of an etcd client, or one that release 0.2.0 stored. */
 export function claimOf(key: string): Claim | null {
   const [, host, pid, sinceMs, permits = 1] = CLAIM.exec(key) ?? [];
   return host === undefined ? null : { host, pid: Number(pid), sinceMs: Number(sinceMs), permits: Number(permits) };

@@ -79,10 +79,9 @@ export interface LockStore extends KeepAliveStore {
     options: CallOptions & { readonly keysOnly: true; readonly limit: number; readonly after: string },
   ): Promise<{ readonly entries: readonly Entry[]; readonly more: boolean }>;
   /**
-   * Waits until `key` is among the first `permits` keys of its queue. Resolves to false if the key was deleted, and to
-   * null if the cluster version has no streams.
+   * Waits until `key` is among the first `permits` keys of its queue. Resolves to false if the key was deleted.
    */
-  awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
+  awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
   /**
    * Returns a unique name without a slash, for a waiter's key. The name also records the queue's number of `permits`,
@@ -193,41 +192,15 @@ export class LockQueue {
       const { key } = entries.at(-1) as Entry;
       const slash = key.indexOf("/", this.#prefix.length);
       // Appending the highest character, U+10FFFF, skips nearly all of those keys. Skipping is only an optimization:
-      // keys that still sort after it are read and not counted, and the growing limit gets past them. (There are more
-      // such keys in an older cluster, which sorts by UTF-16 code units.)
+      // keys that still sort after it are read and not counted, and the growing limit gets past them.
       after = slash < 0 ? key : `${key.slice(0, slash)}/\u{10ffff}`;
     }
   }
 
   /** Waits until the key holds a permit. Returns the key's creation revision, or `NO_TOKEN` if the key was deleted. */
-  async #waitForPermit(key: string, ownCreated: number, signal: AbortSignal): Promise<number> {
-    for (;;) {
-      const isAdmitted = await this.#store.awaitPermit(key, ownCreated, this.#permits, signal);
-      if (isAdmitted !== null) return isAdmitted ? ownCreated : NO_TOKEN;
-
-      // In cluster version 1 each waiter has to read the whole queue.
-      const { entries: all, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, signal });
-      const entries = all.filter((entry) => isInQueue(this.#prefix, entry.key));
-      const own = entries.find((entry) => entry.key === key);
-      if (own === undefined) return NO_TOKEN;
-      const before = entries.filter(({ created }) => created < own.created).toSorted((a, b) => b.created - a.created);
-      if (before.length < this.#permits) return own.created;
-
-      // With one permit, watch only the predecessor. A release then wakes one waiter instead of a thundering herd.
-      const watched = this.#permits === 1 ? (before[0] as Entry).key : this.#prefix;
-      await this.#waitForDelete(watched, revision + 1, signal);
-    }
-  }
-
-  async #waitForDelete(prefix: string, from: number, signal: AbortSignal): Promise<void> {
-    try {
-      for await (const { changes } of this.#store.watch(prefix, { from, signal })) {
-        if (changes.some(({ type }) => type === "delete")) return;
-      }
-    } catch (error) {
-      // The revision has been compacted, so the caller reads the queue again.
-      if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
-    }
+  async #waitForPermit(key: string, created: number, signal: AbortSignal): Promise<number> {
+    const isAdmitted = await this.#store.awaitPermit(key, created, this.#permits, signal);
+    return isAdmitted ? created : NO_TOKEN;
   }
 }
 

@@ -3,7 +3,8 @@
 // "/". A range that spans several folders is counted in every shard.
 
 import { Internal, type CallOptions, type Clock } from "../../../runtime/index.js";
-import type { ServiceCallOptions } from "../../../service/internal.js";
+import { FIRST_CLUSTER_VERSION, type ServiceCallOptions } from "../../../service/internal.js";
+import { belowServingVersion } from "../../command-versions.js";
 import type { Span } from "../../commands.js";
 import { CrossFolderError } from "../../errors.js";
 import { requestOptionsOf, remainingOptionsOf, type StoreClient } from "../calls.js";
@@ -24,7 +25,7 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
       isTracked: true,
     };
   };
-  const countIn = (shard?: number): Promise<number> => countPages(client, span, () => optionsOfNextRequest(shard));
+  const countIn = async (shard?: number): Promise<number> => readTotal(client, span, optionsOfNextRequest(shard));
 
   return client.track(async () => {
     try {
@@ -41,17 +42,12 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
   });
 }
 
-async function countPages(client: StoreClient, span: Span, nextOptions: () => ServiceCallOptions): Promise<number> {
+async function readTotal(client: StoreClient, span: Span, options: ServiceCallOptions): Promise<number> {
   const range = { span, limit: 1, keysOnly: true, flags: 0 };
-  let reader = new PageReader(client, LIST, range, undefined);
-  await reader.next(nextOptions());
+  const reader = new PageReader(client, LIST, range, undefined);
+  await reader.next(options);
 
-  // A page of one key usually comes with the total. If it does not, the server or the cluster version is old, so read
-  // the range again without a limit (0), until the total is known:
-  //
-  // - A server up to release 0.7.0 reports the total with a page of the maximum size.
-  // - In cluster version 1 no page has it, and the reader counts all keys itself.
-  if (reader.total === undefined) reader = new PageReader(client, LIST, { ...range, limit: 0 }, undefined);
-  while (reader.total === undefined) await reader.next(nextOptions());
+  // Only a server of 0.13.0 at cluster version 1 omits the total.
+  if (reader.total === undefined) throw belowServingVersion(FIRST_CLUSTER_VERSION);
   return reader.total;
 }

@@ -13,7 +13,8 @@
 // the end, because it yields each page at once. So it checks each page with `RemainingKeys`.
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../../runtime/index.js";
-import type { ServiceCallOptions } from "../../../service/internal.js";
+import { FIRST_CLUSTER_VERSION, type ServiceCallOptions } from "../../../service/internal.js";
+import { belowServingVersion } from "../../command-versions.js";
 import { KeyValueAt, ListFlag, ListResultAt, QueryKind } from "../../commands.js";
 import type { ListQuery, ListResult, Span, TimedKeyValue } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
@@ -33,9 +34,9 @@ const LATEST_REVISION = 0;
 const MAX_RESTARTS = 3;
 
 /**
- * A read throws a `CompactedError` whenever it must start over: after a compaction, after a change of the key order,
- * and (as the subclass `RecalledError`) after wrong data. Only after a compaction are the earlier pages still good.
- * This set marks those errors, without adding a field that programs would see.
+ * A read throws a `CompactedError` whenever it must start over: after a compaction, and (as the subclass
+ * `RecalledError`) after wrong data. Only after a compaction are the earlier pages still good. This set marks those
+ * errors, without adding a field that programs would see.
  */
 const realCompactions = new WeakSet<object>();
 
@@ -65,15 +66,14 @@ export function restOf([prefix, from, to]: Span, flags: number, last: string): S
 }
 
 /**
- * Whether the cluster has changed from UTF-16 order to byte order between two pages, so that the second one could skip
- * or repeat keys. `from` and `to` are the second page's bounds.
+ * Checks that the server has cut a page from `span` by the keys' bytes, if that matters. A server of 0.13.0 at cluster
+ * version 1 sorts keys as UTF-16, so its pages could skip or repeat keys.
+ * @throws VersionError
  */
-export function hasOrderChanged(previous: ListResult | undefined, page: ListResult, from: string, to: string): boolean {
-  return (
-    previous !== undefined &&
-    previous[ListResultAt.isByteOrder] !== page[ListResultAt.isByteOrder] &&
-    (dependsOnOrder(from) || dependsOnOrder(to))
-  );
+export function checkByteOrder(page: ListResult, [, from, to]: Span): void {
+  const lastKey = page[ListResultAt.rows].at(-1)?.[KeyValueAt.key] ?? "";
+  if (page[ListResultAt.isByteOrder] === true || ![from, to, lastKey].some(dependsOnOrder)) return;
+  throw belowServingVersion(FIRST_CLUSTER_VERSION);
 }
 
 /** @throws InvalidArgumentError */
@@ -227,16 +227,12 @@ export class PageReader {
   /** Throws if a page cannot continue the earlier ones, or the store has not reached the read's revision. */
   #checkReply(result: ListResult): void {
     const [revision] = result;
-    const [, from, to] = this.#rest;
+    checkByteOrder(result, this.#rest);
     this.#checkRecall(result);
     if (revision < this.revision) {
       throw new InvalidArgumentError(
         `${this.#consumer.name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
-    }
-    if (hasOrderChanged(this.#lastReply, result, from, to)) {
-      // The cure is the same as after a compaction: read again. So report it as if just this revision were compacted.
-      throw new CompactedError(this.#consumer.name, this.revision, this.revision + 1);
     }
   }
 

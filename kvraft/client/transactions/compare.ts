@@ -3,14 +3,13 @@
 import { InvalidArgumentError, isBytes, isCount, mustBe, type Runtime } from "../../../runtime/index.js";
 import type { Span } from "../../../service/internal.js";
 import { isWriteOp } from "../../command-checks.js";
-import { isLargeTransaction } from "../../command-table.js";
 import { Field, MAX_TRANSACTION_OPS, OpKind } from "../../commands.js";
 import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
 import { show } from "../../errors.js";
 import { checkSurplus } from "../../surplus-arguments.js";
 import { checkArguments, checkKey, Known } from "../arguments.js";
-import { checkTransactionBytes, explainLargeTransaction } from "../request-size.js";
+import { checkTransactionBytes } from "../request-size.js";
 import { spanToDelete } from "../ranges/bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, requestOptionsOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
@@ -66,14 +65,8 @@ export async function compare(
   const [, conditions, thenOps, otherwiseOps] = op;
 
   const ops = [...thenOps, ...otherwiseOps];
-  const sent = submit(client, op, requestOptionsOf(name, options, /* key: */ undefined, spanOf(conditions, ops)));
-  let result: Awaited<typeof sent>;
-  try {
-    result = await sent;
-  } catch (error) {
-    const found = `the lists of this compare have ${conditions.length}, ${thenOps.length} and ${otherwiseOps.length} elements`;
-    throw isLargeTransaction(op) ? explainLargeTransaction(error, found) : error;
-  }
+  const requestOptions = requestOptionsOf(name, options, /* key: */ undefined, spanOf(conditions, ops));
+  const result = await submit(client, op, requestOptions);
 
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);

@@ -15,7 +15,7 @@ export const NOT_DELETED = -1;
 /**
  * An interval map of the range deletes that a transaction has buffered. For each key it tells the position of the last
  * range delete that covers it. A *position* is an index into the transaction's list of writes. Keys are compared as
- * bytes, as the store does from cluster version 2 on.
+ * bytes, as the store does.
  */
 export class DeletedRanges {
   /** The intervals in the order of their keys. Each reaches up to the start of the next. */

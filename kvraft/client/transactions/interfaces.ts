@@ -1,12 +1,13 @@
 // The two sides of a transaction: what the program's function gets, and what the Clerk provides (transactor.ts).
 
 import type { Runtime } from "../../../runtime/index.js";
-import type { Compacted, ListResult, Value } from "../../commands.js";
+import type { Compacted, EntryResult, ListResult, Value } from "../../commands.js";
 import type { Entry } from "../../entry.js";
 import type { RangeOptions } from "../call-options.js";
 import type { Range } from "../ranges/ranges.js";
 import type { Lifetime } from "../values.js";
 import type { CommitHost } from "./commit.js";
+import type { TransactionOrder } from "./transaction-order.js";
 import type { SelfConflicts } from "./self-conflicts.js";
 
 /**
@@ -29,11 +30,11 @@ export interface Transaction {
   entry(key: string): Promise<Entry | null>;
   /**
    * Returns the keys that start with `prefix`, like `Clerk.list`. The transaction runs again if a key in the range that
-   * it read is inserted, changed or deleted before the commit. A transaction that also writes needs cluster version 2,
-   * and may list 128 ranges of any size.
+   * it read is inserted, changed or deleted before the commit. A transaction that also writes may list 128 ranges of
+   * any size.
    */
   list(prefix: string, options?: RangeOptions): Promise<{ entries: Entry[]; more: boolean }>;
-  /** Buffers a put. `ttlMs` needs cluster version 2, and `keepTtl` version 3. */
+  /** Buffers a put. */
   put(key: string, value: Value, options?: Lifetime): void;
   /** Buffers a put of `JSON.stringify(value)`, like `Clerk.putJSON`. */
   putJSON(key: string, value: unknown, options?: Lifetime): void;
@@ -43,6 +44,10 @@ export interface Transaction {
 
 /** The clerk operations that a transaction needs. */
 export interface TransactionHost extends CommitHost {
+  /** Decides when the transaction may go on, among the other calls of its clerk. */
+  readonly order: TransactionOrder;
+  /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
+  readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
   /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
   readonly list: (range: Range, at: number) => Promise<ListResult | Compacted>;
   /** Returns the id for the lease that implements a key's TTL. */

@@ -38,9 +38,6 @@ const NAME = "incrementOnCommit";
  * Transactions of one Clerk that only increment a key do not wait for each other on that key. A later transaction may
  * therefore commit first, if the earlier one is still reading other keys or has to run again.
  *
- * Below cluster version 5, the transaction reads the key and puts the sum, which is slower. Below version 3, that put
- * cannot keep a TTL, so the transaction rejects with `VersionError` if the key has one.
- *
  * If a sum would be outside its bounds, the transaction writes nothing, and rejects with `OutOfBoundsError`. It runs
  * again instead if a key that it has read has changed.
  * @throws InvalidArgumentError for an unknown option, or if `tx` is not the object that a Clerk has passed.

@@ -1,7 +1,4 @@
 // Lets a transaction read its own writes: merges its buffered writes into the entries that it reads from the store.
-//
-// Keys are compared as bytes here. Cluster version 1 sorts them by UTF-16 instead, but that does not matter, because a
-// transaction that both lists and writes can commit only from version 2 on.
 
 import { KeyMap, KeySet } from "../../../runtime/index.js";
 import { OpKind, type Span, type Value } from "../../commands.js";

@@ -6,13 +6,10 @@
 
 import { KeyValueAt, ListFlag, ListResultAt, RANGE } from "../../commands.js";
 import type { ListResult, RangeCondition, Span, TimedKeyValue } from "../../commands.js";
-import { dependsOnOrder } from "../../keys.js";
-import { hasOrderChanged, restOf, type Range } from "../ranges/ranges.js";
+import { checkByteOrder, restOf, type Range } from "../ranges/ranges.js";
 
 /** As the limit of a list, this asks for all keys. */
 export const NO_LIMIT = 0;
-/** No range has this many keys, so a condition with this count always fails. */
-const IMPOSSIBLE_COUNT = Number.MAX_SAFE_INTEGER;
 
 export class RangePager {
   /** The rows read so far, without the hidden ones. */
@@ -23,8 +20,6 @@ export class RangePager {
   /** The part of the range that the next page reads. */
   #unread: Span;
   #hasMore = true;
-  #previousPage: ListResult | undefined;
-  #isByteOrder = true;
 
   constructor(range: Range, isHidden: (key: string) => boolean) {
     this.#range = range;
@@ -45,14 +40,8 @@ export class RangePager {
     return { span: this.#unread, limit: pageLimit, keysOnly, flags };
   }
 
-  /** Whether the next page cannot continue the previous one, because the cluster now sorts keys differently. */
-  hasOrderChanged(page: ListResult): boolean {
-    const [, from, to] = this.#unread;
-    return hasOrderChanged(this.#previousPage, page, from, to);
-  }
-
   add(page: ListResult): void {
-    this.#previousPage = page;
+    checkByteOrder(page, this.#unread);
     const pageRows = page[ListResultAt.rows];
     for (const row of pageRows) {
       if (this.#isHidden(row[KeyValueAt.key])) {
@@ -62,35 +51,19 @@ export class RangePager {
       }
     }
 
-    const unreadBefore = this.#unread;
     this.#hasMore = page[ListResultAt.hasMore];
     if (this.#hasMore) {
       const lastRow = pageRows.at(-1) as TimedKeyValue;
-      this.#unread = restOf(unreadBefore, this.#range.flags, lastRow[KeyValueAt.key]);
+      this.#unread = restOf(this.#unread, this.#range.flags, lastRow[KeyValueAt.key]);
     }
-    if (!agreesWithByteOrder(page, unreadBefore, this.#unread)) this.#isByteOrder = false;
   }
 
   /** Returns the condition that the part of the range which was read is unchanged since `revision`. */
   conditionAt(revision: number): RangeCondition {
     const { span, flags } = this.#range;
     const [prefix, from, to] = this.#hasMore ? partBefore(this.#unread, span, flags) : span;
-    // The commit checks the range in byte order. If it was read in another order, the transaction must run again.
-    const count = this.#isByteOrder ? this.rows.length + this.#hiddenCount : IMPOSSIBLE_COUNT;
-    return [prefix, RANGE, count, revision, from, to];
+    return [prefix, RANGE, this.rows.length + this.#hiddenCount, revision, from, to];
   }
-}
-
-/**
- * Whether a page was cut from its range as byte order would cut it. `before` and `after` are the unread part of the
- * range before and after the page. Cluster version 1 sorts keys by UTF-16, which matters only for some non-ASCII
- * bounds.
- */
-function agreesWithByteOrder(page: ListResult, before: Span, after: Span): boolean {
-  if (page[ListResultAt.isByteOrder] === true) return true;
-  const [, fromBefore, toBefore] = before;
-  const [, fromAfter, toAfter] = after;
-  return ![fromBefore, toBefore, fromAfter, toAfter].some(dependsOnOrder);
 }
 
 /** Returns the part of `span` that a list has passed before it reaches `unread`. A reverse list begins at the top. */

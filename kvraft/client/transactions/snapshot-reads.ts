@@ -62,7 +62,6 @@ export class SnapshotReads {
     while (pager.needsPage) {
       const pageRange = pager.nextPageRange();
       const page = await this.#read(prefix, /* isPrefix */ true, (at) => this.#host.list(pageRange, at));
-      if (pager.hasOrderChanged(page)) throw this.#conflict("the order of keys has changed");
       pager.add(page);
     }
 

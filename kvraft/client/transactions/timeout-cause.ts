@@ -48,8 +48,7 @@ export interface Setbacks {
  */
 const MIN_LOSING_STREAK = 4;
 
-const INCREMENT_ADVICE =
-  "If they only add to a number there, use incrementOnCommit, which needs no turn from cluster version 5 on";
+const INCREMENT_ADVICE = "If they only add to a number there, use incrementOnCommit, which needs no turn";
 const LOAD_ADVICE = "Make fewer or quicker calls there, or raise timeoutMs";
 const WRITES_ADVICE = "Make fewer writes there, or raise timeoutMs";
 const STARVATION_ADVICE = "They do not wait for its turn, so pause them until it has committed";

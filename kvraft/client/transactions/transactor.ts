@@ -5,7 +5,6 @@
 // correct. The helpers here keep the order of the clerk's calls, and avoid wasted work:
 // - `TransactionOrder` reserves the transaction's place among its own clerk's calls. A request that has to wait for an
 //   earlier call of the clerk, and so has not been sent yet, is *held*.
-// - `FinalCommits` lets the clerk's later writes go ahead early, if a commit is certain not to be retried.
 // - `Contender` queues the transaction behind those of other clerks after repeated conflicts.
 // - `StaleReads` notices that a read has missed a write of this clerk, so that the commit would fail.
 // - `HeldCommits` cancels a held commit when an earlier transaction changes a key that it has read.
@@ -21,7 +20,6 @@ import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
 import { Contender } from "./contention.js";
 import type { SharedContention } from "./shared-contention.js";
-import type { FinalCommits } from "./final-commits.js";
 import { listQueryOf, type Range } from "../ranges/ranges.js";
 import { SelfConflicts } from "./self-conflicts.js";
 import { StaleReads } from "./stale-reads.js";
@@ -34,7 +32,6 @@ import { errorOfIncrement, isIncrement, isRangeDelete, type Write } from "./writ
 export interface TransactionContext {
   readonly client: StoreClient;
   readonly contention: SharedContention;
-  readonly finalCommits: FinalCommits;
   readonly newLease: () => number;
 }
 
@@ -74,8 +71,6 @@ class ClerkHost implements TransactionHost {
   readonly newLease: () => number;
   readonly selfConflicts: SelfConflicts;
   readonly signal: AbortSignal | undefined;
-  /** commit.ts sets this when it finds that the cluster version is too low for increments. */
-  lacksIncrements = false;
   /** The index among the client's running transactions. */
   pendingAt = 0;
 
@@ -93,7 +88,7 @@ class ClerkHost implements TransactionHost {
    */
   #route: string | undefined;
   #staleReads = new StaleReads();
-  /** The key of the latest request. In a sharded store, it tells which shard a timeout or a refusal is about. */
+  /** The key of the latest request. In a sharded store, it tells which shard a timeout is about. */
   #lastKey: string | undefined;
   /**
    * The client's record of the latest request. The client passes it to `#onBegin` before `query` or `submit` returns.
@@ -142,7 +137,7 @@ class ClerkHost implements TransactionHost {
   }
 
   async commit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Promise<boolean> {
-    const { client, contention, finalCommits } = this.#shared;
+    const { client, contention } = this.#shared;
 
     // The store accepts increments in a transaction, but the public type of its command omits them. Hence the cast.
     const thenOps = writes as readonly SimpleOp[];
@@ -163,8 +158,9 @@ class ClerkHost implements TransactionHost {
 
     // A held commit can still be cancelled, and its answer is then null.
     const answer = call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent;
-    // A commit without conditions cannot conflict, so the clerk's later writes need not wait for its answer.
-    if (conditions.length === 0) finalCommits.add(this.order.claim, span, answer);
+    // A commit without conditions cannot conflict, and so is never retried. The clerk's later writes may follow it
+    // at once, and share its disk sync.
+    if (conditions.length === 0) this.order.claim.yieldKeys();
     const result = await answer;
     if (result === null) return false;
 
@@ -174,19 +170,12 @@ class ClerkHost implements TransactionHost {
     if (!isCommitted) return false;
 
     contention.heldCommits.cancelReadersOf(thenOps);
-    // A commit without writes only checks the reads, for commit.ts. It is not the transaction's result.
-    if (thenOps.length > 0) this.#options.onRevision?.(revision);
+    this.#options.onRevision?.(revision);
     return true;
   }
 
   onReadOnly(revision: number): void {
     this.#options.onRevision?.(revision);
-  }
-
-  onLackingIncrements(): void {
-    // `FinalCommits` must no longer assume that a commit with increments succeeds at the first try. `#lastKey` is a key
-    // of the refused commit, and so tells the shard.
-    this.#shared.finalCommits.onRefused(this.#lastKey as string);
   }
 
   unlessCancelled<T>(work: Promise<T>): Promise<T> {

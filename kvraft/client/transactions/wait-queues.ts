@@ -18,7 +18,7 @@ const CHECK_INTERVAL = 4;
 const MAX_RECENT_KEYS = 256;
 /** The TTL of the lock. A contender that dies blocks the queue for this long. */
 const TTL_MS = 3000;
-/** The lock's value for an overwriter. A reader has "", and so has any transaction of releases up to 0.11.0. */
+/** The lock's value for an overwriter. A reader has "". */
 const OVERWRITER = "overwriter";
 /**
  * A check reads at most this many waiters, so it can miss a reader behind that many overwriters. That corrects itself:

@@ -8,10 +8,9 @@
 // they are `put "5", increment by 5`. The transaction's own reads use them, and so take constant time.
 
 import { KeyMap, type KvraftError } from "../../../runtime/index.js";
-import { DeleteRangeAt, INCREMENT_STEP, IncrementStepAt, OpAt, OpKind, PutAt, Refused } from "../../commands.js";
+import { INCREMENT_STEP, IncrementStepAt, OpAt, OpKind, PutAt, Refused } from "../../commands.js";
 import type { IncrementRefusal, IncrementStep, SimpleOp, Value } from "../../commands.js";
 import { NotIntegerError, OutOfBoundsError, OverflowError } from "../../errors.js";
-import { dependsOnOrder } from "../../keys.js";
 import { sumOf } from "../../store/refusals.js";
 import { accepted } from "../calls.js";
 import { DeletedRanges, NOT_DELETED } from "./deleted-ranges.js";
@@ -38,12 +37,6 @@ export class WriteBuffer {
   readonly #byKey = new KeyMap<KeyWrites>();
   /** The buffered range deletes. Undefined until there is one. */
   #deleted: DeletedRanges | undefined;
-  /**
-   * The position of the last *ambiguous* range delete. If there is none, it is `NOT_DELETED`, which is below every
-   * position. `#deleted` compares keys as bytes, but cluster version 1 compares them as UTF-16. For some non-ASCII
-   * bounds the two orders disagree, and then it is not certain which keys the delete covers.
-   */
-  #ambiguousAt = NOT_DELETED;
 
   add(write: Write): void {
     if (isRangeDelete(write)) {
@@ -58,9 +51,6 @@ export class WriteBuffer {
     const [, ...span] = write;
     this.#deleted ??= new DeletedRanges();
     this.#deleted.add(span, position);
-
-    const isAmbiguous = dependsOnOrder(write[DeleteRangeAt.from]) || dependsOnOrder(write[DeleteRangeAt.to]);
-    if (isAmbiguous) this.#ambiguousAt = position;
     this.all.push(write);
   }
 
@@ -68,20 +58,14 @@ export class WriteBuffer {
   #addKeyWrite(write: Write): void {
     const key = write[OpAt.key];
     const earlier = this.#writesOf(key);
-    const replacesEarlier = earlier !== undefined && !isIncrement(write) && this.#isReplaceable(earlier.lastPosition);
+    // An earlier increment must stay, because the commit checks its bounds.
+    const replacesEarlier =
+      earlier !== undefined && !isIncrement(write) && !isIncrement(this.all[earlier.lastPosition]);
     const position = replacesEarlier ? earlier.lastPosition : this.all.length;
     const deciding = isIncrement(write) ? withIncrement(earlier?.deciding ?? [], write) : [write];
 
     this.#byKey.set(key, { lastPosition: position, deciding });
     this.all[position] = write;
-  }
-
-  #isReplaceable(position: number): boolean {
-    // An increment must stay, because the commit checks its bounds.
-    if (isIncrement(this.all[position])) return false;
-    // A write must not move ahead of a range delete that covers its key. `#writesOf` has already ruled out the deletes
-    // that are known to cover it, so only an ambiguous one still might.
-    return position > this.#ambiguousAt;
   }
 
   /** Returns the keys that a write names. A range delete names none. */

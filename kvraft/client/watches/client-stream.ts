@@ -86,18 +86,10 @@ const MAX_SUBSCRIBING = 1000;
 const PROGRESS_INTERVAL_MS = 2000;
 /** Closing a client waits at most this long for the leader to drop its stream. Otherwise the stream times out there. */
 const CLOSE_TIMEOUT_MS = 250;
-/**
- * A client that found cluster version 1, which has no watch streams, asks again after this time whether they are
- * available.
- */
-const PROBE_INTERVAL_MS = 5000;
 
 export class ClientStream {
-  /**
-   * Whether the cluster version allows watch streams. It becomes false again only if the cluster is restored from a
-   * backup.
-   */
-  isSupported = false;
+  /** Whether a probe (`Watches.probe` in watch.ts) must succeed before the first subscription. */
+  needsProbe: boolean;
   /** Each synced (caught-up) watch has received all its changes before this revision. */
   nextRevision = 0;
   /** The shard that the stream follows, or undefined in a store without shards. */
@@ -109,48 +101,15 @@ export class ClientStream {
   readonly #withProgress = new Set<StreamListener>();
   #session: Session | undefined;
   #lastId = 0;
-  #probedAt = -Infinity;
   #progressAt = 0;
 
   constructor(client: Client<never, unknown, StreamQuery>, runtime: Runtime, shard?: number) {
     this.#client = client;
     this.#shard = shard;
-    // Shards need the same cluster version as streams, so a sharded store always supports streams.
-    this.isSupported = shard !== undefined;
+    // The client already knows that the store of a shard is sharded, and has streams.
+    this.needsProbe = shard === undefined;
     this.#runtime = runtime;
     this.#clock = runtime.clock;
-  }
-
-  // ---- whether the cluster supports streams -------------------------------------------------------------------------
-  //
-  // A watch finds that out with a query called a *probe* (`Watches.probe` in watch.ts). The answer is kept here, so
-  // that all watches share it.
-
-  /** Whether support is still in question, and the last probe is old. */
-  get needsProbe(): boolean {
-    return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
-  }
-
-  /**
-   * Returns whether a long-polling watch should ask the leader if it supports watch streams yet. True for one caller
-   * per interval.
-   */
-  claimProbe(): boolean {
-    if (!this.needsProbe) return false;
-    this.#probedAt = this.#clock.now();
-    return true;
-  }
-
-  /** Records the answer to a probe. */
-  onProbe(isSupported: boolean): void {
-    this.isSupported ||= isSupported;
-    this.#probedAt = this.#clock.now();
-  }
-
-  /** Called after the cluster was restored from a backup, which may have an older cluster version. */
-  forgetSupport(): void {
-    this.isSupported = false;
-    this.#probedAt = -Infinity;
   }
 
   // ---- subscriptions ------------------------------------------------------------------------------------------------
@@ -184,7 +143,6 @@ export class ClientStream {
 
   #newSession(): Session {
     return {
-      // The suffix tells the leader that this client understands repeated events (see `expandRepeated`).
       token: randomToken(this.#runtime) + REPEATS_SUFFIX,
       epoch: 0,
       calls: new Set(),

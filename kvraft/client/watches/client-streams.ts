@@ -5,10 +5,7 @@ import type { StreamQuery } from "../../stream-protocol.js";
 
 /** A client's watch streams: one, or in a sharded store one per shard, because each shard counts its own revisions. */
 export class ClientStreams {
-  /**
-   * The stream of a store without shards. Only such a store can be too old for streams, so the answers to probes for
-   * stream support are recorded here.
-   */
+  /** The stream of a store without shards. */
   readonly plain: ClientStream;
   /**
    * The bytes of changes that all watches together have buffered. Each watch (watch.ts) updates this total, and buffers

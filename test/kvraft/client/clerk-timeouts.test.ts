@@ -34,10 +34,9 @@ test("a client that had to give up the only session does not wait for its own ne
     for (let i = 0; i < 6; i++) await expect(clerk.put("k", "v", { timeoutMs: 1000 })).resolves.toBeUndefined();
   }));
 
-// In cluster version 1 each watch is a long poll of its own. In version 2 it uses a stream.
-describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
+describe("watches", () => {
   test("a quiet watch warns only when the servers stop answering", () =>
-    clerkStory(1, { limits, maxClusterVersion }, async ({ runtime, tap }) => {
+    clerkStory(1, { limits }, async ({ runtime, tap }) => {
       let warnings = 0;
       const clerk = makeClerk(tap.ends, { runtime, onWaiting: () => warnings++ });
       track(clerk.watch("k")[Symbol.asyncIterator]().next());
@@ -49,7 +48,7 @@ describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
     }));
 
   test("a quiet watch stays with a healthy leader", () =>
-    clerkStory(1, { limits, maxClusterVersion }, async ({ clerk, runtime, tap }) => {
+    clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {
       await clerk.put("k", "v");
       tap.calls.length = 0;
       const changes = clerk.watch("k")[Symbol.asyncIterator]();
@@ -60,7 +59,7 @@ describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
     }));
 
   test.each([0, 2])("a watch that once lost %i replies leaves a frozen leader soon after its client has", (losses) =>
-    clerkStory(3, { limits, maxClusterVersion }, async ({ clerk, cluster, runtime, tap }) => {
+    clerkStory(3, { limits }, async ({ clerk, cluster, runtime, tap }) => {
       await clerk.put("other", "v");
       const change = track(clerk.watch("k")[Symbol.asyncIterator]().next());
       for (let lost = 0; lost < losses; lost++) {
@@ -85,7 +84,7 @@ describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
   );
 
   test("a quiet watch repeats each lost poll after five seconds", () =>
-    clerkStory(1, { limits, maxClusterVersion, size: 1 }, async ({ clerk, runtime, tap }) => {
+    clerkStory(1, { limits, size: 1 }, async ({ clerk, runtime, tap }) => {
       track(clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next());
       for (let lost = 0; lost < 3; lost++) {
         await runtime.clock.sleep(30_000);
@@ -98,7 +97,7 @@ describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
     }));
 
   test("a watch doubles its wait for a change that fills the link for 12 seconds", () =>
-    clerkStory(1, { limits, maxClusterVersion }, async ({ clerk, runtime, tap }) => {
+    clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {
       await clerk.put("k", "large");
       let link = Promise.resolve();
       let copies = 0;
@@ -112,17 +111,6 @@ describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
       expect(copies).toBe(2);
     }));
 });
-
-test("without streams, an unread watch sends no polls and misses nothing", () =>
-  clerkStory(1, { limits, maxClusterVersion: 1 }, async ({ clerk, tap }) => {
-    await clerk.put("k", "first");
-    const changes = clerk.watch("k", { from: 1 })[Symbol.asyncIterator]();
-    await changes.next();
-    tap.calls.length = 0;
-    for (let i = 0; i < 20; i++) await clerk.put("k", "v");
-    expect(tap.calls).toHaveLength(20);
-    for (let revision = 2; revision <= 21; revision++) expect((await changes.next()).value).toMatchObject({ revision });
-  }));
 
 test("a client stops retrying queries whose replies saturate the link for seconds", () =>
   simulate({ seed: SEED }, async (runtime) => {

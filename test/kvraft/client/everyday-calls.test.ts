@@ -75,36 +75,30 @@ test(
   }),
 );
 
-describe.each([1, 2])("increment in cluster version %i", (maxClusterVersion) => {
+describe("increment", () => {
   test(
     "returns each number once on a hot key, although messages are lost",
     { tags: "slow" },
-    story(
-      async (world) => {
-        world.cluster.network.reliable(false);
-        const clerks = [world.clerk, another(world), another(world)];
-        const sums = await Promise.all(Array.from({ length: 30 }, (_, i) => clerks[i % 3]!.increment("n")));
-        expect(sums.toSorted((a, b) => a - b)).toEqual(Array.from({ length: 30 }, (_, i) => i + 1));
-        expect([await world.clerk.increment("n", -31), await world.clerk.get("n")]).toEqual([-1, "-1"]);
-      },
-      { maxClusterVersion },
-    ),
+    story(async (world) => {
+      world.cluster.network.reliable(false);
+      const clerks = [world.clerk, another(world), another(world)];
+      const sums = await Promise.all(Array.from({ length: 30 }, (_, i) => clerks[i % 3]!.increment("n")));
+      expect(sums.toSorted((a, b) => a - b)).toEqual(Array.from({ length: 30 }, (_, i) => i + 1));
+      expect([await world.clerk.increment("n", -31), await world.clerk.get("n")]).toEqual([-1, "-1"]);
+    }),
   );
 
   test(
     "refuses what is no safe integer",
-    story(
-      async ({ clerk }) => {
-        for (const value of ["", "1.5", "0x1", " 1", new Uint8Array(1)]) {
-          await clerk.put("n", value);
-          await fails(clerk.increment("n"), "NOT_INTEGER");
-        }
-        await clerk.put("n", String(Number.MAX_SAFE_INTEGER));
-        await fails(clerk.increment("n"), "OVERFLOW");
-        await fails(clerk.increment("n", 0.5), "INVALID_ARGUMENT");
-      },
-      { maxClusterVersion },
-    ),
+    story(async ({ clerk }) => {
+      for (const value of ["", "1.5", "0x1", " 1", new Uint8Array(1)]) {
+        await clerk.put("n", value);
+        await fails(clerk.increment("n"), "NOT_INTEGER");
+      }
+      await clerk.put("n", String(Number.MAX_SAFE_INTEGER));
+      await fails(clerk.increment("n"), "OVERFLOW");
+      await fails(clerk.increment("n", 0.5), "INVALID_ARGUMENT");
+    }),
   );
 });
 
@@ -132,24 +126,6 @@ describe("the lifetime of a key", () => {
       await fails(clerk.putIf("late", "v", 0, { lease }), "LEASE_ENDED");
       expect((await clerk.list("")).entries).toEqual([]);
     }),
-  );
-
-  test(
-    "cluster version 1 refuses the writes that it lacks",
-    story(
-      async ({ clerk }) => {
-        await fails(clerk.putIf("a", "v", 0, { ttlMs: 50 }), "VERSION_TOO_LOW");
-        await fails(
-          clerk.transaction((tx) => tx.put("a", "v", { ttlMs: 50 })),
-          "VERSION_TOO_LOW",
-        );
-        await fails(
-          clerk.transaction(async (tx) => tx.put("a", String((await tx.list("")).more))),
-          "VERSION_TOO_LOW",
-        );
-      },
-      { maxClusterVersion: 1 },
-    ),
   );
 });
 
@@ -393,8 +369,8 @@ describe("locks and loops", () => {
     }),
   );
 
-  test.each([1, 2])("closing ends running loops quietly in cluster version %i", (maxClusterVersion) =>
-    clerkStory(1, { maxClusterVersion }, async ({ clerk, runtime }) => {
+  test("closing ends running loops quietly", () =>
+    clerkStory(1, {}, async ({ clerk, runtime }) => {
       const drain = async <T>(items: AsyncIterable<T>): Promise<T[]> => {
         const all: T[] = [];
         for await (const item of items) all.push(item);
@@ -407,6 +383,5 @@ describe("locks and loops", () => {
       expect(await loops).toMatchObject([[{ changes: [{ type: "put", key: "k" }] }], [null]]);
       await fails(drain(clerk.watch("k")), "CLOSED");
       await fails(drain(clerk.observe("e")), "CLOSED");
-    }),
-  );
+    }));
 });

@@ -6,7 +6,6 @@ import {
   incrementOnCommit,
   makeClerk,
   OpKind,
-  facadeOf,
   INCREMENT_STEP,
   isWriteOp,
   touchedByWrite,
@@ -45,27 +44,6 @@ test("an increment overtakes a transaction that runs again, but a put does not",
     const put = clerk.put("sales", "0");
     await Promise.all(Object.entries({ ...calls, put }).map(([name, call]) => call.then(() => order.push(name))));
     expect([order, await clerk.get("sales")]).toEqual([["second", "first", "put"], "0"]);
-  }));
-
-test("below cluster version 5, a sum never builds on a value that has come and gone since the function's read", () =>
-  clerkStory(1, { size: 1, maxClusterVersion: 4 }, async ({ clerk, cluster, runtime }) => {
-    const other = makeClerk(cluster.clientEnds(), { runtime });
-    await other.put("ready", "");
-    // The key is deleted right after the transaction has read it for its sum.
-    const { client } = facadeOf(clerk).plain;
-    const query = client.query.bind(client);
-    client.query = async (...args) => {
-      const found = await query(...args);
-      if (found[1] !== null) await other.delete("n");
-      return found;
-    };
-    let runs = 0;
-    await clerk.transaction(async (tx) => {
-      await tx.get("n");
-      if (runs++ === 0) await other.put("n", "100");
-      incrementOnCommit(tx, "n");
-    });
-    expect(await other.get("n")).toBe("1");
   }));
 
 test("a counter expires with its TTL", () =>

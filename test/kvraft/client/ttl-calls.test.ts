@@ -25,16 +25,11 @@ async function scanned(entries: AsyncIterable<Entry>): Promise<Entry[]> {
 /** With this reply limit, a page holds about ten keys of 900 bytes. */
 const config = { maxEntryBytes: 20_000 };
 
-const plain = (tell: Tell, maxClusterVersion?: number) => () =>
-  clerkStory(1, { config, maxClusterVersion }, ({ clerk, runtime }) => tell(clerk, runtime.clock));
-const sharded = (tell: Tell, maxClusterVersion?: number) =>
+const plain = (tell: Tell) => () => clerkStory(1, { config }, ({ clerk, runtime }) => tell(clerk, runtime.clock));
+const sharded = (tell: Tell) =>
   shardStory(
-    async (scene) => {
-      // A group raises its cluster version once all its servers have answered.
-      await scene.runtime.clock.sleep(1500);
-      await tell(scene.clerk(), scene.runtime.clock);
-    },
-    () => ({ config, maxClusterVersion }),
+    (scene) => tell(scene.clerk(), scene.runtime.clock),
+    () => ({ config }),
     1,
   );
 
@@ -145,23 +140,6 @@ describe.each([
       const rest = await clerk.list("a/", { reverse, after: "a/38", before: "a/17", at: first.revision });
       expect(keysOf(rest.entries)).toEqual(keys.slice(3, -2));
     }),
-  );
-
-  test(
-    "below cluster version 3 the calls fail alone, and say why",
-    story(async (clerk) => {
-      const before = clerk.put("a/k", "1", { ttlMs: 9000 });
-      const calls = [
-        clerk.increment("a/n", 1, { ttlMs: 5 }),
-        clerk.touch("a/k", 5),
-        clerk.put("a/k", "", { keepTtl: true }),
-        clerk.transaction((tx) => tx.put("a/k", "", { keepTtl: true })),
-        clerk.list("a/", { reverse: true }),
-        scanned(clerk.scan("", { withTtl: true })),
-      ];
-      await Promise.all([before, ...calls.map((call) => fails(call, "VERSION_TOO_LOW"))]);
-      expect(await clerk.entry("a/k")).toMatchObject({ value: "1", ttlMs: 9000 });
-    }, 2),
   );
 });
 

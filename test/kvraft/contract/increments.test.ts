@@ -1,22 +1,10 @@
 // @module-tag slow
-// `incrementOnCommit` has the same results on every Clerk, and on a cluster whose version lacks the server's step.
+// `incrementOnCommit` has the same results on every Clerk.
 
-import { describe, expect, test } from "vitest";
+import { expect } from "vitest";
 
-import { incrementOnCommit, makeClerk, OutOfBoundsError, type Clerk } from "../../../kvraft/index.js";
-import { clerkStory } from "../../harness/sim/clerk-story.js";
-import { onEveryClerk, type World } from "./clerks.js";
-
-function onEveryVersion(title: string, story: (world: World) => Promise<void>, held = [1, 4]): void {
-  onEveryClerk(title, story);
-  describe(title, () => {
-    test.each(held)("held at cluster version %i", (maxClusterVersion) =>
-      clerkStory(1, { maxClusterVersion }, ({ cluster, runtime, clerk }) =>
-        story({ kv: clerk, another: () => makeClerk(cluster.clientEnds(), { runtime }), clock: runtime.clock }),
-      ),
-    );
-  });
-}
+import { incrementOnCommit, OutOfBoundsError, type Clerk } from "../../../kvraft/index.js";
+import { onEveryClerk } from "./clerks.js";
 
 const valuesOf = async (kv: Clerk) =>
   Object.fromEntries((await kv.list("t/")).entries.map(({ key, value }) => [key, value]));
@@ -28,7 +16,7 @@ const sell = (kv: Clerk, id: number) =>
     tx.put(`t/orders/${id}`, "lamp");
   });
 
-onEveryVersion("a sale commits whole while the stock lasts, and then not at all", async ({ kv, another }) => {
+onEveryClerk("a sale commits whole while the stock lasts, and then not at all", async ({ kv, another }) => {
   const clerks = [kv, (await another?.()) ?? kv];
   await kv.put("t/stock", "5");
   const results = await Promise.allSettled(Array.from({ length: 8 }, (_, id) => sell(clerks[id % 2], id)));
@@ -43,7 +31,7 @@ onEveryVersion("a sale commits whole while the stock lasts, and then not at all"
   expect(await valuesOf(kv)).toEqual({ "t/stock": "0", "t/revenue": "2500", ...Object.fromEntries(orders) });
 });
 
-onEveryVersion("writes apply in their order, and a watch sees one revision", async ({ kv }) => {
+onEveryClerk("writes apply in their order, and a watch sees one revision", async ({ kv }) => {
   await Promise.all(["t/a", "t/b", "t/c", "t/d"].map((key) => kv.put(key, "10")));
   let revision;
   await kv.transaction(
@@ -68,7 +56,7 @@ onEveryVersion("writes apply in their order, and a watch sees one revision", asy
   }
 });
 
-onEveryVersion("each bound counts, even if a later write replaces the sum", async ({ kv }) => {
+onEveryClerk("each bound counts, even if a later write replaces the sum", async ({ kv }) => {
   let revision;
   const refused = kv.transaction(
     (tx) => {
@@ -88,7 +76,7 @@ onEveryVersion("each bound counts, even if a later write replaces the sum", asyn
   expect([await valuesOf(kv), revision]).toEqual([{}, undefined]);
 });
 
-onEveryVersion("a value that is no integer, or a sum that is too large, refuses all writes", async ({ kv }) => {
+onEveryClerk("a value that is no integer, or a sum that is too large, refuses all writes", async ({ kv }) => {
   const stored = { "t/text": "ten", "t/large": String(Number.MAX_SAFE_INTEGER) };
   for (const [key, value] of Object.entries(stored)) await kv.put(key, value);
   for (const [key, code] of [
@@ -104,7 +92,7 @@ onEveryVersion("a value that is no integer, or a sum that is too large, refuses 
   expect(await valuesOf(kv)).toEqual(stored);
 });
 
-onEveryVersion(
+onEveryClerk(
   "a read returns the sum so far",
   async ({ kv }) => {
     await kv.put("t/n", "10");
@@ -123,29 +111,26 @@ onEveryVersion(
   [2, 4],
 );
 
-onEveryVersion(
-  "a read of the key conflicts, and a stale read takes precedence over a bound",
-  async ({ kv, another }) => {
-    const other = (await another?.()) ?? kv;
-    await kv.put("t/n", "1");
-    const seen = [];
-    await kv.transaction(async (tx) => {
-      incrementOnCommit(tx, "t/n", 1);
-      if (seen.push(await tx.get("t/n")) === 1) await other.put("t/n", "10");
-    });
-    expect([seen, await kv.get("t/n")]).toEqual([["2", "11"], "11"]);
+onEveryClerk("a read of the key conflicts, and a stale read takes precedence over a bound", async ({ kv, another }) => {
+  const other = (await another?.()) ?? kv;
+  await kv.put("t/n", "1");
+  const seen = [];
+  await kv.transaction(async (tx) => {
+    incrementOnCommit(tx, "t/n", 1);
+    if (seen.push(await tx.get("t/n")) === 1) await other.put("t/n", "10");
+  });
+  expect([seen, await kv.get("t/n")]).toEqual([["2", "11"], "11"]);
 
-    await kv.put("t/price", "100");
-    await kv.transaction(async (tx) => {
-      const price = Number(await tx.get("t/price"));
-      if (price === 100) await other.put("t/price", "5");
-      incrementOnCommit(tx, "t/n", -price, { atLeast: 0 });
-    });
-    expect(await kv.get("t/n")).toBe("6");
-  },
-);
+  await kv.put("t/price", "100");
+  await kv.transaction(async (tx) => {
+    const price = Number(await tx.get("t/price"));
+    if (price === 100) await other.put("t/price", "5");
+    incrementOnCommit(tx, "t/n", -price, { atLeast: 0 });
+  });
+  expect(await kv.get("t/n")).toBe("6");
+});
 
-onEveryVersion(
+onEveryClerk(
   "only a key that the increment creates gets its TTL, and others keep theirs",
   async ({ kv }) => {
     await kv.put("t/timed", "1", { ttlMs: 500_000 });
@@ -166,7 +151,7 @@ onEveryVersion(
   [3, 4],
 );
 
-onEveryVersion("other writes and transactions' reads keep their order among increments", async ({ kv }) => {
+onEveryClerk("other writes and transactions' reads keep their order among increments", async ({ kv }) => {
   const add = (by: number) => kv.transaction((tx) => incrementOnCommit(tx, "t/n", by));
   const double = () => kv.transaction(async (tx) => tx.put("t/n", String(2 * Number(await tx.get("t/n")))));
   const calls = [add(1), kv.put("t/n", "5"), add(1), add(2), double(), add(1), kv.append("t/n", "0"), add(3)];

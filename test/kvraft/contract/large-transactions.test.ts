@@ -1,7 +1,7 @@
 // @module-tag slow
-// A transaction takes 10,000 reads and 10,000 writes from cluster version 6 on, and 1,024 of each before.
+// A transaction takes 10,000 reads and 10,000 writes.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { countKeys, deleteRangeOnCommit, incrementOnCommit } from "../../../kvraft/index.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
@@ -78,54 +78,14 @@ test.each([
   }),
 );
 
-describe.each([1, 4, 5])("held at cluster version %i", (maxClusterVersion) => {
-  const story = (tell) => clerkStory(1, { size: 1, maxClusterVersion }, tell);
-  const why = /below cluster version 6.* at most 1024 .*maxClusterVersion/;
-  const readsOf = (tap) => tap.calls.filter(({ method }) => method.endsWith("Ask"));
-
-  test.each([
-    ["puts", (kv) => kv.transaction((tx) => keysOf(1025).forEach((key) => tx.put(key, "")))],
-    ["increments", (kv) => kv.transaction((tx) => keysOf(1025).forEach((key) => incrementOnCommit(tx, key)))],
-    [
-      "comparisons",
-      (kv) =>
-        kv.compare(
-          keysOf(1025).map((key) => [key, "version", "=", 0]),
-          [],
-        ),
-    ],
-    [
-      "steps that do not run",
-      (kv) =>
-        kv.compare(
-          [],
-          [],
-          keysOf(1025).map((key) => ["delete", key]),
-        ),
-    ],
-  ])("1,025 %s are refused before any read, and fail no other call", (_, call) =>
-    story(async ({ clerk, tap }) => {
-      const [refused] = await Promise.all([call(clerk).catch((error) => error), clerk.put("t/0", "later")]);
-      expect(refused).toMatchObject(refusal(why));
-      expect([readsOf(tap), await countKeys(clerk, "t/")]).toEqual([[], 1]);
-    }),
-  );
-
-  test("1,024 writes commit, and a transaction that only reads has no limit", () =>
-    story(async ({ clerk }) => {
-      await clerk.transaction((tx) => keysOf(1024).forEach((key) => incrementOnCommit(tx, key)));
-      const values = await clerk.transaction((tx) => readAll(tx, keysOf(MAX + 1)));
-      expect(values.filter((value) => value === "1")).toHaveLength(1024);
-    }));
-});
-
-test("below cluster version 5, the incremented keys count as read", () =>
-  clerkStory(1, { size: 1, maxClusterVersion: 4 }, async ({ clerk }) => {
-    const body = async (tx) => {
-      await readAll(tx, keysOf(600, "read/"));
-      for (const key of keysOf(600)) incrementOnCommit(tx, key);
-    };
-    await expect(clerk.transaction(body)).rejects.toMatchObject(refusal(/reads 1200 and writes 600/));
+test("a transaction that only reads has no limit, and an incremented key does not count as read", () =>
+  clerkStory(1, { size: 1 }, async ({ clerk }) => {
+    await clerk.transaction(async (tx) => {
+      await readAll(tx, keysOf(MAX, "read/"));
+      incrementOnCommit(tx, "t/0");
+    });
+    const values = await clerk.transaction((tx) => readAll(tx, keysOf(MAX + 1)));
+    expect(values.filter((value) => value === "1")).toHaveLength(1);
   }));
 
 test("an increment that is refused after a large range delete is named by its key", () =>

@@ -99,8 +99,8 @@ describe("random transactions equal those on a plain Map", () => {
   };
   const NAMES = [...Object.keys(STEPS), "put", "put", "increment"];
 
-  test.each([4, 6])("at cluster version %i", (maxClusterVersion) =>
-    clerkStory(4, { size: 1, maxClusterVersion }, async ({ clerk, runtime: { random } }) => {
+  test("in random transactions", () =>
+    clerkStory(4, { size: 1 }, async ({ clerk, runtime: { random } }) => {
       const map = new Map();
       for (let round = 0; round < 100; round++) {
         let runs = 0;
@@ -117,19 +117,8 @@ describe("random transactions equal those on a plain Map", () => {
         ]);
         expect(new Map(stored)).toEqual(map);
       }
-    }),
-  );
+    }));
 });
-
-test("a later put stays at cluster version 1, whose order of keys differs", () =>
-  clerkStory(1, { size: 1, maxClusterVersion: 1 }, async ({ clerk }) => {
-    await clerk.transaction((tx) => {
-      tx.put("a/😀", "first");
-      deleteRangeOnCommit(tx, "a/", { before: "a/～" });
-      tx.put("a/😀", "second");
-    });
-    expect(await clerk.get("a/😀")).toBe("second");
-  }));
 
 onEveryClerk("keepTtl keeps a buffered TTL across a range delete with a non-ASCII bound", async ({ kv }) => {
   const ttlMs = 3_600_000;

@@ -8,7 +8,6 @@ import { RELEASE } from "../../../server/config/release.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { UserStore } from "../../../server/users/users.js";
 import {
-  Client,
   CLUSTER_VERSION,
   EntryKind,
   NO_LIMITS,
@@ -175,23 +174,6 @@ test("if minRules throws for a command, only that command fails", () =>
         { reason: { code: "INVALID_ARGUMENT", maybeApplied: false } },
         { value: 3 },
       ]);
-    },
-    { nodes: 1 },
-  ));
-
-test("a client trusts the version of its own replica if the leader reports none", () =>
-  withNodes(
-    async ({ runtime }) => {
-      const answers = { Rules: [2], Register: [1, 30_000], Request: [42] };
-      const oldLeader = {
-        call: async (method: string) => [0, 0, answers[method.split(".")[1] as keyof typeof answers]],
-      };
-      const submit = (localRules: number) => {
-        const gate = { minRules: () => 2, localRules: () => localRules };
-        return new Client({ name: "Sum", servers: [oldLeader as never], runtime, gate }).submit("double");
-      };
-      await expect(submit(1)).rejects.toMatchObject(TOO_LOW);
-      expect(await submit(2)).toBe(42);
     },
     { nodes: 1 },
   ));

@@ -3,13 +3,10 @@
 
 import { describe, expect, test } from "vitest";
 
-import { incrementOnCommit, makeClerk, OpKind, startKVServer, facadeOf } from "../../../../kvraft/internal.js";
+import { incrementOnCommit, makeClerk, OpKind } from "../../../../kvraft/internal.js";
 import { Status } from "../../../../service/messages.js";
-import { shardOf } from "../../../../shards/index.js";
-import { ServiceCluster } from "../../../../tools/labs/clusters/service-cluster.js";
 import { clerkStory } from "../../../harness/sim/clerk-story.js";
-import { SHARDS, shardStory } from "../../../harness/sim/shard-story.js";
-import { folderIn } from "../../../harness/sim/sharded-nodes.js";
+import { shardStory } from "../../../harness/sim/shard-story.js";
 
 const times = (count, make) => Array.from({ length: count }, (_, i) => make(i + 1));
 const isLoggedGet = (op) => op?.[0] === OpKind.transaction && op[2][0]?.[0] === OpKind.get;
@@ -33,7 +30,8 @@ const CALLS = {
 };
 
 /** Overlaps random calls on a key that is "1", and checks that each gives the result that it would give alone. */
-async function burst({ clock, random }, kv, key, count, names = Object.keys(CALLS)): Promise<void> {
+async function burst({ clock, random }, kv, key, count): Promise<void> {
+  const names = Object.keys(CALLS);
   const calls: Promise<unknown>[] = [];
   const right = [];
   let value = 1;
@@ -178,68 +176,17 @@ describe("the order of calls", () => {
     }));
 });
 
-describe("below cluster version 5, increments run again", () => {
-  // A get may pass a transaction that runs again, so these are the calls whose results are certain.
-  const WRITES = ["put", "increment", "incrementOnCommit", "overwrite", "compare"];
-  const bIsOld = (group) => (group === "b" ? { maxClusterVersion: 4 } : {});
+test(
+  "in a sharded store, syncs are shared too, and calls keep their order while their shard moves",
+  shardStory(async (scene) => {
+    const { clerk, requests } = slowClerkOf(scene);
+    await clerk.put("f/k", "1");
+    await burst(scene.runtime, clerk, "f/k", 200);
+    expect(requests.a).toBeLessThan(12);
 
-  test("and keep their place", () =>
-    clerkStory(2, { maxClusterVersion: 4 }, async ({ clerk, runtime, tap }) => {
-      await clerk.put("k", "1");
-      slowDownWrites({ runtime, tap }, 20);
-      await burst(runtime, clerk, "k", 40, WRITES);
-    }));
-
-  test("also after a restore has lowered the version", () =>
-    clerkStory(1, {}, async ({ clerk, runtime, tap }) => {
-      await add(clerk, "k");
-      const settings = { maxRaftState: -1, runtime, maxClusterVersion: 4 };
-      const restored = new ServiceCluster(runtime, 3, (context) => startKVServer({ ...context, ...settings }));
-      const ends = restored.clientEnds();
-      tap.onCall = ({ end, method, args }) => ends[end].call(method, args);
-      facadeOf(clerk).plain.onRestored();
-      await expect(clerk.put("k", "1")).rejects.toMatchObject({ code: "SESSION_EXPIRED" });
-      await Promise.all([add(clerk, "k", 5), clerk.put("k", "100")]);
-      expect(await clerk.get("k")).toBe("100");
-    }));
-
-  test(
-    "only in the groups of that version",
-    shardStory(async (scene) => {
-      const [current, old] = [0, 1].map((shard) => `${folderIn(shard)}/k`);
-      expect(shardOf(current, SHARDS)).not.toBe(shardOf(old, SHARDS));
-      await scene.move(old, "b");
-      const { clerk, requests } = slowClerkOf(scene);
-      await Promise.all([clerk.put(current, "1"), clerk.put(old, "1")]);
-      await add(clerk, current, 0);
-      await Promise.all([burst(scene.runtime, clerk, old, 40, WRITES), burst(scene.runtime, clerk, current, 200)]);
-      expect(requests.a).toBeLessThan(12);
-    }, bIsOld),
-  );
-
-  test(
-    "also after their shard has moved to such a group, of which the Clerk does not know yet",
-    shardStory(
-      async (scene) => {
-        const { clerk } = slowClerkOf(scene);
-        await add(clerk, "f/k");
-        await scene.move("f/k", "b");
-        const first = [
-          add(clerk, "f/k", 0),
-          clerk.compare(
-            [],
-            [
-              ["put", "f/k", "1"],
-              ["put", "f/copy", "old"],
-            ],
-          ),
-        ];
-        await Promise.all([...first, clerk.put("f/copy", "new"), burst(scene.runtime, clerk, "f/k", 40, WRITES)]);
-        expect(await clerk.get("f/copy")).toBe("new");
-        await clerk.close();
-      },
-      bIsOld,
-      4,
-    ),
-  );
-});
+    await clerk.put("f/k", "1");
+    await scene.move("f/k", "b");
+    await burst(scene.runtime, clerk, "f/k", 40);
+    await clerk.close();
+  }),
+);

@@ -24,20 +24,17 @@ async function expectOnly(clerk: Clerk, key: string, exact = true): Promise<void
   await watch.return?.();
 }
 
-test.each([1, 2])("an exact watch omits longer keys (cluster version %i)", (maxClusterVersion) =>
-  clerkStory(1, { maxClusterVersion }, ({ clerk }) => expectOnly(clerk, "users/1")),
-);
+test("an exact watch omits longer keys", () => clerkStory(1, {}, ({ clerk }) => expectOnly(clerk, "users/1")));
 
-test.each([1, 2])("it reports progress while only longer keys change (cluster version %i)", (maxClusterVersion) =>
-  clerkStory(1, { maxClusterVersion }, async ({ clerk, runtime }) => {
+test("it reports progress while only longer keys change", () =>
+  clerkStory(1, {}, async ({ clerk, runtime }) => {
     const first = track(clerk.watch("k", { from: 1, exact: true, progress: true })[Symbol.asyncIterator]().next());
     for (let i = 0; i < 60; i++) {
       await clerk.put("k2", "");
       await runtime.clock.sleep(250);
     }
     expect(first.value?.value).toMatchObject({ changes: [] });
-  }),
-);
+  }));
 
 test(
   "in a sharded store, its key need not name a folder",
@@ -67,12 +64,11 @@ async function expectToFollowOnly(clerk: Clerk, key: string, coalesce = false): 
   await ofAbsent.return?.();
 }
 
-test.each([1, 2])("an exact follow gives one key's value, then its changes (cluster version %i)", (maxClusterVersion) =>
-  clerkStory(1, { maxClusterVersion }, async ({ clerk }) => {
+test("an exact follow gives one key's value, then its changes", () =>
+  clerkStory(1, {}, async ({ clerk }) => {
     await expectToFollowOnly(clerk, "users/1");
     await expectToFollowOnly(clerk, "users/2", true);
-  }),
-);
+  }));
 
 test(
   "in a sharded store, the key of an exact follow need not name a folder",

@@ -4,16 +4,14 @@
 
 import { describe, expect, test } from "vitest";
 
-import { type Changes, type Clerk, Clerks, makeClerk, startKVServer } from "../../../../kvraft/internal.js";
+import { type Changes, type Clerk, Clerks, makeClerk } from "../../../../kvraft/internal.js";
 import { STREAM_TIMEOUT_MS } from "../../../../kvraft/server/stream-hub.js";
-import { isStreamQuery, REPEATS_SUFFIX, StreamKind } from "../../../../kvraft/stream-protocol.js";
+import { isStreamQuery, StreamKind } from "../../../../kvraft/stream-protocol.js";
 import { encode } from "../../../../runtime/index.js";
 import { NO_LIMITS } from "../../../../service/internal.js";
-import { ServiceCluster } from "../../../../tools/labs/clusters/service-cluster.js";
 import { PAXOS, RAFT } from "../../../../tools/labs/subjects.js";
 import { clerkStory, type ClerkWorld } from "../../../harness/sim/clerk-story.js";
-import { forSeeds } from "../../../harness/sim/seeds.js";
-import { Tap, type TappedCall } from "../../../harness/sim/tapped-end.js";
+import { type TappedCall } from "../../../harness/sim/tapped-end.js";
 import { eventually, track } from "../../../harness/waiting.js";
 import { putQueueKeys } from "../../../harness/sim/queue-keys.js";
 
@@ -332,16 +330,9 @@ test("after a failover a lock waiter subscribes before the watches", () =>
     );
   }));
 
-test.each([
-  ["once", REPEATS_SUFFIX, 1],
-  ["once for each watch of an older client", "", 10],
-])("the changes that the watches of one prefix share cross the connection %s", (_, suffix, copies) =>
+test("the changes that the watches of one prefix share cross the connection once", () =>
   clerkStory(1, { size: 1 }, async (world) => {
     const { clerk, runtime, tap } = world;
-    tap.onCall = (call) => {
-      if (kindOf(call)! < StreamKind.watch) return;
-      for (const query of (call.args as string[][][])[0]!) query[1] = query[1]!.replace(REPEATS_SUFFIX, suffix);
-    };
     const watches = Array.from({ length: 10 }, () => open(clerk, "k"));
     await eventually(runtime, () => watchersIn(world) === 10);
     let bytes = 0;
@@ -353,28 +344,8 @@ test.each([
       expect(Buffer.compare(entry.value, value)).toBe(0);
       entry.value.fill(0);
     }
-    expect(Math.round(bytes / value.length)).toBe(copies);
-  }),
-);
-
-test("a running watch moves to the stream when the cluster version rises", () => {
-  const options = { maxClusterVersion: 1 };
-  return forSeeds(1, async (runtime) => {
-    const cluster = new ServiceCluster(runtime, 1, (context) =>
-      startKVServer({ ...context, ...options, maxRaftState: -1, runtime }),
-    );
-    const tap = new Tap(cluster.clientEnds());
-    const clerk = makeClerk(tap.ends, { runtime });
-    const next = revisionOf(open(clerk, "k"));
-    await runtime.clock.sleep(3000);
-    options.maxClusterVersion = 2;
-    cluster.shutdownAll();
-    cluster.startAll();
-    await eventually(runtime, () => tap.calls.some((call) => kindOf(call) === StreamKind.poll), 20_000);
-    await clerk.put("k", "v");
-    expect(await next).toBe(1);
-  });
-});
+    expect(Math.round(bytes / value.length)).toBe(1);
+  }));
 
 test("an idle watch with progress reports the store's revision every few seconds", () =>
   clerkStory(1, {}, async ({ clerk, runtime }) => {
@@ -409,16 +380,6 @@ test("a waiter whose key is deleted joins the queue again", () =>
     await runtime.clock.sleep(100);
     await held.release();
     expect((await waiting).token).toBeGreaterThan(3);
-  }));
-
-test("in cluster version 1 no query of a stream is sent", () =>
-  clerkStory(1, { maxClusterVersion: 1 }, async ({ clerk, runtime, tap }) => {
-    const watch = open(clerk, "k");
-    const held = await clerk.lock("door");
-    const waiting = clerk.lock("door");
-    await runtime.clock.sleep(100);
-    await Promise.all([held.release(), waiting, clerk.put("k", "v"), watch.next()]);
-    expect(tap.calls.filter((call) => kindOf(call)! >= StreamKind.watch)).toEqual([]);
   }));
 
 test.each([

@@ -8,8 +8,8 @@ import { track } from "../../../harness/waiting.js";
 
 const limits = { ...NO_LIMITS, historyBytes: 10_000 };
 
-test.each([1, 2])("a watch fails if it starts beyond the next revision (cluster version %i)", (maxClusterVersion) =>
-  clerkStory(3, { maxClusterVersion }, async ({ clerk, cluster, runtime }) => {
+test("a watch fails if it starts beyond the next revision", () =>
+  clerkStory(3, {}, async ({ clerk, cluster, runtime }) => {
     for (let i = 0; i < 3; i++) await clerk.put("other", "");
     // The first watch of a clerk begins with a probe, and the others do not.
     const firstItems: Promise<unknown>[] = [];
@@ -30,15 +30,13 @@ test.each([1, 2])("a watch fails if it starts beyond the next revision (cluster 
     const refusal = (from) =>
       expect.stringContaining(`COMPACTED watch: revision ${from} lies in the future (the next is 4)`);
     expect(await Promise.all(firstItems)).toEqual([refusal(501), 4, 4, 4, refusal(5)]);
-  }),
-);
+  }));
 
-test.each([1, 2])("a watch from a future revision leaves nothing behind (cluster version %i)", (maxClusterVersion) =>
-  clerkStory(3, { limits, maxClusterVersion }, async ({ clerk, cluster, runtime }) => {
+test("a watch from a future revision leaves nothing behind", () =>
+  clerkStory(3, { limits }, async ({ clerk, cluster, runtime }) => {
     const leader = cluster.node(await cluster.leader());
     const changes = clerk.watch("", { from: 1000 });
     track(changes[Symbol.asyncIterator]().next());
     await runtime.clock.sleep(61_000);
     expect(leader.status().watchers).toBe(0);
-  }),
-);
+  }));

@@ -1,0 +1,27 @@
+// The cluster version from which the releases accepted each command, for logs that are written at an old version.
+import { minClusterVersion, stepsIn } from "../../kvraft/command-table.js";
+import { INCREMENT_STEP, IncrementAt, isRange, keepsLease, OpKind, TransactionAt } from "../../kvraft/commands.js";
+import { EtcdKind } from "../../kvraft/etcd-commands.js";
+
+/** Assumes TTLs below 24 days, which is the limit of version 1. */
+export function firstVersionOf(op): number {
+  switch (op[0]) {
+    case OpKind.put:
+    case OpKind.putIf:
+      if (keepsLease(op)) return 3;
+      return op.length > 4 ? 2 : 1;
+    case OpKind.increment:
+      return op[IncrementAt.ttlMs] === undefined ? 2 : 3;
+    case OpKind.touch:
+      return 3;
+    case INCREMENT_STEP:
+      return 5;
+    case OpKind.transaction: {
+      if (minClusterVersion(op) === 6) return 6;
+      const forConditions = op[TransactionAt.conditions].some(isRange) ? 2 : 1;
+      return Math.max(forConditions, ...stepsIn(op).map(firstVersionOf));
+    }
+    default:
+      return Object.values(EtcdKind).includes(op[0]) ? 2 : 1;
+  }
+}
