@@ -63,25 +63,22 @@ function nodeOn(replica: Replica, changes: Changes = {}, known?: UserStore) {
 type Start = (changes?: Changes, users?: UserStore) => ReturnType<typeof nodeOn>;
 
 /** A test that needs no store. */
-const alone =
-  (tell: (start: Start, now: () => number) => Promise<void>, cluster = 3) =>
-  () =>
-    forSeeds(1, (runtime) =>
-      tell(
-        (...args) =>
-          nodeOn(
-            {
-              runtime,
-              header: () => ({}),
-              untilClusterIdIsKnown: () => {},
-              store: { revision: 1 },
-              server: { versions: { cluster } },
-            } as unknown as Replica,
-            ...args,
-          ),
-        () => runtime.clock.now(),
-      ),
-    );
+const alone = (tell: (start: Start, now: () => number) => Promise<void>) => () =>
+  forSeeds(1, (runtime) =>
+    tell(
+      (...args) =>
+        nodeOn(
+          {
+            runtime,
+            header: () => ({}),
+            untilClusterIdIsKnown: () => {},
+            store: { revision: 1 },
+          } as unknown as Replica,
+          ...args,
+        ),
+      () => runtime.clock.now(),
+    ),
+  );
 
 describe("logging in", () => {
   test(
@@ -132,7 +129,8 @@ describe("logging in", () => {
     }),
   );
 
-  test.each([2, 3])("a user's new secret ends its earlier token, at cluster version %i", (cluster) =>
+  test(
+    "a user's new secret ends its earlier token",
     alone(async (start) => {
       const { logIn, as, add } = start();
       const token = await logIn("web", add("web"));
@@ -140,7 +138,7 @@ describe("logging in", () => {
       const secret = add("web");
       expect(() => as(token)).toThrow(INVALID);
       expect(as(await logIn("web", secret)).user).toBe("web");
-    }, cluster)(),
+    }),
   );
 
   test(
@@ -227,7 +225,8 @@ describe("a token", () => {
     }),
   );
 
-  test.each([2, 3])("that rests on the nodes' secret ends with the previous secret, at cluster version %i", (version) =>
+  test(
+    "that rests on the nodes' secret ends with the previous secret",
     alone(async (start) => {
       const { logIn, as, add, keyring } = start();
       const secrets = { root: SECRET.peer, default: SECRET.client, web: add("web", [""]) };
@@ -238,12 +237,13 @@ describe("a token", () => {
       const renewed = await logIn("root", secret.peer);
       const open = tokens.map((token) => as(token));
       keyring.update({ secret });
-      const ended = version === 3 ? 2 : 3;
+      // A user's signed token does not rest on it.
+      const ended = 2;
       for (const token of tokens.slice(0, ended)) expect(() => as(token)).toThrow(INVALID);
       for (const rights of open.slice(0, ended)) expect(() => rights.check("read", "k", "")).toThrow(INVALID);
       for (const rights of [...open.slice(ended), as(renewed)]) rights.check("read", "k", "");
       await expect(logIn("root", SECRET.peer)).rejects.toThrow(FAILED);
-    }, version)(),
+    }),
   );
 
   test(

@@ -110,7 +110,7 @@ export class Node {
   readonly server = Object.assign(new StateAccess(() => this.restoring), {
     store: this.store,
     lastApplied: 0,
-    versions: { cluster: 2 },
+    isServing: true,
     raft: { getState: () => ({ term: 1 }) },
   });
   readonly runtime: Runtime;
