@@ -28,7 +28,7 @@ interface Queued {
  * Limits a client's long polls at one server to `maxLongPolls`, and keeps them from using up the limits of other
  * requests. A cancelled poll counts until its reply arrives, because the server still holds it. Further polls wait here
  * in order, and are never sent if they are cancelled meanwhile. Beyond a small share, polls use a dedicated connection,
- * because a server of release 0.1.0 counts them as ordinary requests, so they would use up the main connection's
+ * because a connection counts them as ordinary requests, so they would use up the main connection's
  * `maxInFlight`.
  */
 export class LongPolls {

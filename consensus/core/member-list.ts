@@ -90,8 +90,8 @@ export function whyInvalid(list: MemberList): string | null {
 
 type PackedMember = readonly [id: number, incarnation: string, address: string, isVoter: boolean];
 /**
- * The stored and sent form of a member list. A list of generation 0 is packed as plain ids, `[0, 1, 2]`, because
- * releases from before membership changes (cluster version 1) can read nothing else.
+ * The stored and sent form of a member list. A list of generation 0 is packed as plain ids, `[0, 1, 2]`, because it
+ * has no addresses, incarnations or learners.
  */
 export type PackedMembers = readonly number[] | readonly [generation: number, members: readonly PackedMember[]];
 

@@ -1,7 +1,6 @@
 // Computes a cluster's health: which nodes are ready, and how many voters may fail. `healthOf` is a pure function of
 // the nodes' statuses, and `member list`, `status`, `status --can-stop`, the dashboard and the metrics only present its
-// result. It judges each node by `notReady`, which also answers that node's /readyz. It needs only fields that every
-// release reports, because it matters most in the middle of an upgrade.
+// result. It judges each node by `notReady`, which also answers that node's /readyz.
 //
 // The promise: if n voters may fail, then the cluster goes on serving after any n of them have stopped.
 //

@@ -32,7 +32,7 @@ export interface OwnerFacts {
   readonly incarnation: string;
   /** Whether the owner is a `kvraft` command, and not an application. */
   readonly isCommand: boolean;
-  /** Whether the owner is a worker thread of its process. Releases up to 0.9.0 omit it. */
+  /** Whether the owner is a worker thread of its process. A file from before release 0.10.0 lacks it. */
   readonly isWorker?: boolean;
   readonly heapBytes: number;
   readonly limits: Readonly<Record<string, string>>;

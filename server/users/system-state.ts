@@ -14,31 +14,28 @@ import { UserStore, type UserCommand } from "./users.js";
 /** The kinds 1, 2, 7 and 8 belong to `UserStore`. */
 const SET_TARGET = 3;
 
-/**
- * Sets the target if its generation is the next one. It needs cluster version 2 or later, and its layout must not
- * change.
- */
+/** Sets the target if its generation is the next one. Its layout must not change. */
 export type TargetCommand = readonly [kind: typeof SET_TARGET, target: Target];
 
 export const setTarget = (target: Target): TargetCommand => [SET_TARGET, target];
 
 const BEGIN_GROUPS = 4;
 
-/** Records the first members of those groups that have none yet. It needs cluster version 2 or later. */
+/** Records the first members of those groups that have none yet. */
 export type BeginCommand = readonly [kind: typeof BEGIN_GROUPS, groups: readonly string[]];
 
 export const beginGroups = (groups: readonly string[]): BeginCommand => [BEGIN_GROUPS, groups];
 
 const SET_IDENTITY = 5;
 
-/** Sets the identity of the cluster, unless it has one. It needs cluster version 3. */
+/** Sets the identity of the cluster, unless it has one. */
 export type IdentityCommand = readonly [kind: typeof SET_IDENTITY, clusterIdentity: string];
 
 export const setIdentity = (clusterIdentity: string): IdentityCommand => [SET_IDENTITY, clusterIdentity];
 
 const SET_MAP_ACK = 6;
 
-/** Records which members a shard map has, unless a later acknowledgement is there. It needs cluster version 3. */
+/** Records which members a shard map has, unless a later acknowledgement is there. */
 export type MapAckCommand = readonly [kind: typeof SET_MAP_ACK, ack: MapAck];
 
 export const setMapAck = (ack: MapAck): MapAckCommand => [SET_MAP_ACK, ack];

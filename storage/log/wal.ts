@@ -118,7 +118,7 @@ export class Wal {
 
   /**
    * Appends an empty record, unless the log is sealed. A bad record counts as damage only if a later one proves that it
-   * was durable (format.ts). A seal is an ordinary record without changes, so older releases can read it too.
+   * was durable (format.ts). A seal is an ordinary record without changes.
    * @throws The same errors as `append`.
    */
   async seal(): Promise<void> {

@@ -11,10 +11,22 @@ import { describe as tableOf } from "../../../tools/cli/cluster/status-table.js"
 function sample(id: number, group: Partial<GroupStatus>, counts: Record<number, number> = {}, pid = 1): Sample {
   const latencies = [...LATENCY_STEPS_MS, Infinity].map((step) => counts[step] ?? 0);
   const writes = { operations: latencies.reduce((sum, count) => sum + count), latencies };
-  const kv = { failure: null, role: "follower", term: 2, commitIndex: 9, appliedIndex: 9, ...group };
+  const membersInEffect = { generation: 0, members: [] };
+  const kv = {
+    failure: null,
+    clusterVersion: 6,
+    membersInEffect,
+    role: "follower",
+    term: 2,
+    commitIndex: 9,
+    appliedIndex: 9,
+    ...group,
+  };
   const status = {
     pid,
     engine: "raft",
+    release: "0.14.0",
+    freeDiskBytes: null,
     queuedBytes: 0,
     uptimeMs: 1,
     groups: { kv: { ...kv, answered: { writes, reads: writes } } },
