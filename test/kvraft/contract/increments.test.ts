@@ -92,24 +92,20 @@ onEveryClerk("a value that is no integer, or a sum that is too large, refuses al
   expect(await valuesOf(kv)).toEqual(stored);
 });
 
-onEveryClerk(
-  "a read returns the sum so far",
-  async ({ kv }) => {
-    await kv.put("t/n", "10");
-    await kv.transaction(async (tx) => {
-      incrementOnCommit(tx, "t/n", 5);
-      const first = tx.get("t/n");
-      incrementOnCommit(tx, "t/n", 1);
-      incrementOnCommit(tx, "t/new", 2);
-      expect([await first, await tx.getJSON("t/n")]).toEqual(["15", 16]);
-      expect(await tx.entry("t/n")).toMatchObject({ value: "16", version: 1 });
-      expect((await tx.list("t/")).entries.map(({ value }) => value)).toEqual(["16", "2"]);
-      expect((await tx.list("t/", { keysOnly: true })).entries.map(({ key }) => key)).toEqual(["t/n", "t/new"]);
-    });
-    expect(await valuesOf(kv)).toEqual({ "t/n": "16", "t/new": "2" });
-  },
-  [2, 4],
-);
+onEveryClerk("a read returns the sum so far", async ({ kv }) => {
+  await kv.put("t/n", "10");
+  await kv.transaction(async (tx) => {
+    incrementOnCommit(tx, "t/n", 5);
+    const first = tx.get("t/n");
+    incrementOnCommit(tx, "t/n", 1);
+    incrementOnCommit(tx, "t/new", 2);
+    expect([await first, await tx.getJSON("t/n")]).toEqual(["15", 16]);
+    expect(await tx.entry("t/n")).toMatchObject({ value: "16", version: 1 });
+    expect((await tx.list("t/")).entries.map(({ value }) => value)).toEqual(["16", "2"]);
+    expect((await tx.list("t/", { keysOnly: true })).entries.map(({ key }) => key)).toEqual(["t/n", "t/new"]);
+  });
+  expect(await valuesOf(kv)).toEqual({ "t/n": "16", "t/new": "2" });
+});
 
 onEveryClerk("a read of the key conflicts, and a stale read takes precedence over a bound", async ({ kv, another }) => {
   const other = (await another?.()) ?? kv;
@@ -130,26 +126,22 @@ onEveryClerk("a read of the key conflicts, and a stale read takes precedence ove
   expect(await kv.get("t/n")).toBe("6");
 });
 
-onEveryClerk(
-  "only a key that the increment creates gets its TTL, and others keep theirs",
-  async ({ kv }) => {
-    await kv.put("t/timed", "1", { ttlMs: 500_000 });
-    await kv.put("t/lasting", "1");
-    await kv.transaction((tx) => {
-      for (const key of ["t/timed", "t/lasting", "t/new", "t/kept"]) incrementOnCommit(tx, key, 1, { ttlMs: 900_000 });
-      incrementOnCommit(tx, "t/new", 1, { ttlMs: 700_000 });
-      tx.put("t/kept", "text", { keepTtl: true });
-    });
-    const { entries } = await kv.list("t/", { withTtl: true });
-    expect(entries.map(({ key, value, ttlMs }) => [key, value, ttlMs])).toEqual([
-      ["t/kept", "text", 900_000],
-      ["t/lasting", "2", undefined],
-      ["t/new", "2", 900_000],
-      ["t/timed", "2", 500_000],
-    ]);
-  },
-  [3, 4],
-);
+onEveryClerk("only a key that the increment creates gets its TTL, and others keep theirs", async ({ kv }) => {
+  await kv.put("t/timed", "1", { ttlMs: 500_000 });
+  await kv.put("t/lasting", "1");
+  await kv.transaction((tx) => {
+    for (const key of ["t/timed", "t/lasting", "t/new", "t/kept"]) incrementOnCommit(tx, key, 1, { ttlMs: 900_000 });
+    incrementOnCommit(tx, "t/new", 1, { ttlMs: 700_000 });
+    tx.put("t/kept", "text", { keepTtl: true });
+  });
+  const { entries } = await kv.list("t/", { withTtl: true });
+  expect(entries.map(({ key, value, ttlMs }) => [key, value, ttlMs])).toEqual([
+    ["t/kept", "text", 900_000],
+    ["t/lasting", "2", undefined],
+    ["t/new", "2", 900_000],
+    ["t/timed", "2", 500_000],
+  ]);
+});
 
 onEveryClerk("other writes and transactions' reads keep their order among increments", async ({ kv }) => {
   const add = (by: number) => kv.transaction((tx) => incrementOnCommit(tx, "t/n", by));
