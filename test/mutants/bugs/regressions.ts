@@ -233,4 +233,34 @@ export const regressionMutants: readonly Mutant[] = [
     ],
     scripts: ["test/tools/sweep/false-alarms.test.ts"],
   },
+  {
+    name: "reverted-files-on-failed-disk",
+    bug: "the sweep expects a failed disk to remove its old snapshots",
+    edits: [["tools/sweep/cluster/left-over.ts", ' && storage.stats().health !== "failed"', ""]],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-retained-entries",
+    bug: "the sweep takes the entries that a log retains for a lagging server for a leak",
+    edits: [
+      [
+        "tools/sweep/cluster/left-over.ts",
+        "faults.length > 0 ? snapshotBytes : 0",
+        "faults.length < 0 ? snapshotBytes : 0",
+      ],
+    ],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-running-election",
+    bug: "the sweep counts an election that was under way at the first reply as needless",
+    edits: [["tools/sweep/coverage/budget.ts", "isElecting ? 1 : 0", "isElecting ? 0 : 0"]],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-first-search",
+    bug: "the sweep charges the search for the first leader to the operations",
+    edits: [["tools/sweep/coverage/budget.ts", "heartbeats - searches", "heartbeats - 0 * searches"]],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
 ];

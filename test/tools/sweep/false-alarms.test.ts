@@ -6,8 +6,10 @@ import { describe, expect, test } from "vitest";
 import { CLUSTER_VERSION, EntryKind, TEST_CLUSTER_VERSION } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { hideLeader } from "../../../tools/sweep/cluster/hidden-leader.js";
+import { leftOver } from "../../../tools/sweep/cluster/left-over.js";
 import { SimulatedCluster } from "../../../tools/sweep/cluster/simulated-cluster.js";
 import { Upgrades } from "../../../tools/sweep/cluster/upgrades.js";
+import { Budget } from "../../../tools/sweep/coverage/budget.js";
 import { Watching } from "../../../tools/sweep/workload/watching.js";
 import { SEED } from "../../harness/runner/depth.js";
 
@@ -46,6 +48,54 @@ test.each([false, true])("a server has converged only if it is not restoring a s
   const kv = { isRestoring, raft: { status: () => ({ appliedIndex: 7, commitIndex: 7 }) } };
   const sim = { core: { servers: [0] }, cluster: { machine: () => ({ kv }) } };
   expect(Reflect.get(SimulatedCluster.prototype, "hasConverged", sim)).toBe(!isRestoring);
+});
+
+describe("the leak check", () => {
+  const SNAPSHOT_BYTES = 10_000;
+
+  function problemOf({ health = "ok", snapshotFiles = ["a"], logBytes = 0, faults = [] }): string | null {
+    const status = () => ({ bytes: 0, keys: 0, leases: 0, pendingBytes: 0, pendingEntries: 0, watchers: 0 });
+    const kv = { status, raft: { stateSize: () => logBytes } };
+    const storage = { stats: () => ({ health, snapshotBytes: SNAPSHOT_BYTES, snapshotIndex: 1 }) };
+    const machine = { number: 0, host: { handling: [] }, kv, snapshotFiles, storage };
+    return leftOver([machine], { clients: [], faults, kv: { maxRaftState: 1000 } });
+  }
+
+  test("accepts an old snapshot only on a disk that has failed", () => {
+    expect(problemOf({ snapshotFiles: ["a", "b"], health: "failed" })).toBeNull();
+    expect(problemOf({ snapshotFiles: ["a", "b"] })).toBe("server 0 has kept a and b");
+  });
+
+  test("accepts entries that are retained for a lagging server only in a run with faults", () => {
+    const logBytes = 2 * SNAPSHOT_BYTES;
+    expect(problemOf({ logBytes, faults: [{ kind: "crash" }] })).toBeNull();
+    expect(problemOf({ logBytes })).toContain("has a log of 20000 bytes");
+  });
+});
+
+describe("the budget of a run", () => {
+  /** Plays one call, answered at `replyMs`, and then an election. */
+  function violationsOf(limits: object, { isElecting = false, replyMs = 0, messages = 0 }): string[] {
+    const violations: string[] = [];
+    const coverage = { elections: 1, handOvers: 0, isElecting };
+    const budget = new Budget({ limits, raft: {}, servers: 3 }, coverage, (rule) => violations.push(rule));
+    budget.invoked({ id: 1, atMs: 0, operation: { kind: "get", key: "k" } });
+    for (let i = 0; i < messages; i++) for (const each of budget.observers) each.sent?.({ message: {} });
+    budget.returned({ id: 1, atMs: replyMs, end: { type: "ok", f: "get" } });
+    coverage.elections++;
+    budget.judge(replyMs);
+    return violations;
+  }
+
+  test("does not count an election that was under way at the first reply", () => {
+    expect(violationsOf({ elections: 0 }, { isElecting: true })).toEqual([]);
+    expect(violationsOf({ elections: 0 }, { isElecting: false })).toEqual(["elections"]);
+  });
+
+  test("does not count the messages of the search for the first leader", () => {
+    expect(violationsOf({ messagesPerOperation: 10 }, { messages: 60, replyMs: 1000 })).toEqual([]);
+    expect(violationsOf({ messagesPerOperation: 10 }, { messages: 60, replyMs: 10 })).toEqual(["messages"]);
+  });
 });
 
 describe("the check of an upgrade", () => {
