@@ -31,7 +31,6 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     ", reason)": "The node has been removed, and closes.",
     "enableDataPersistence is off": "The operator has asked for a node without a disk.",
   },
-  "server/assembly/etcd-port.ts": { "until that setting is removed": "The port refuses reads and writes meanwhile." },
   "server/assembly/gone-files.ts": { "the files are back": "The node has checked that they are its own, unchanged." },
   "server/assembly/past-credentials.ts": { "the disk is full": "The node must start, so that keys can be deleted." },
   "server/audit/audit-log.ts": { "denied:": REFUSED },
@@ -98,12 +97,10 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     "is ignored, because another flag": "The user gets every right that was named.",
     "printed instead": "The user exists by then, and its secret would be lost otherwise.",
     "has lost the": "The user has fewer rights, as the operator has asked.",
-    "if there is one, run":
       "Below cluster version 3 no removal can be remembered, and such a caller also has the clients' secret.",
     OPEN_DEFAULT_NOTICE: "The operator has chosen those rights, or only the nodes' own secret has them.",
   },
   "tools/cli/command.ts": { bareNumber: MILLISECONDS },
-  "tools/cli/export/export.ts": { FULL_TTLS: "No key is lost, and none becomes permanent." },
   "tools/cli/keys/list-start.ts": { "--json": "The key may be right, and only have been deleted since the last page." },
   "tools/cli/lab-grade.ts": {
     "is ignored": "A stray file is no hand-in, and must not stop the grading of the others.",
@@ -117,7 +114,6 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
   },
   "tools/cli/shards/change.ts": { "still trying": STILL_TRYING },
   "tools/cli/survey/reading.ts": { "this user may read": "The user gets what it may read, and nothing changes." },
-  "tools/cli/survey/usage.ts": { "an older release": "Only an estimate is affected." },
   "tools/cli/trailing-command.ts": { "goes to kvraft": "The flag is one of kvraft's, and has its effect there." },
   "tools/cli/value.ts": { "looks like UTF-16": "The bytes are stored as they are." },
 };
