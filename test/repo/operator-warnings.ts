@@ -97,7 +97,6 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     "is ignored, because another flag": "The user gets every right that was named.",
     "printed instead": "The user exists by then, and its secret would be lost otherwise.",
     "has lost the": "The user has fewer rights, as the operator has asked.",
-      "Below cluster version 3 no removal can be remembered, and such a caller also has the clients' secret.",
     OPEN_DEFAULT_NOTICE: "The operator has chosen those rights, or only the nodes' own secret has them.",
   },
   "tools/cli/command.ts": { bareNumber: MILLISECONDS },
