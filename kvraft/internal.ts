@@ -126,7 +126,7 @@ export { Dispatcher, type WatchGroup } from "./store/watches/dispatcher.js";
 export { UNBOUNDED, type Range } from "./store/watches/range-tree.js";
 
 // Snapshots.
-export { oldFormat } from "./store/snapshots/old-format.js";
+export { oldFormat } from "./store/old/format-1.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/snapshots/rebase.js";
 export { RestoredState } from "./store/snapshots/restored-state.js";
 export { SnapshotDigest } from "./store/snapshots/snapshot-digest.js";

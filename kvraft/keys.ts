@@ -4,8 +4,7 @@
 // must be able to name those too. So 128 private-use *escape characters* stand for single bytes (key-escapes.ts), which
 // makes the conversion one-to-one.
 //
-// Cluster version 1 has no escapes, and sorts keys in another order. To get that order it *shifts* some bytes of a
-// stored key, by adding 0x100 to them. The last section of this file has the details.
+// Old data can have keys with *shifted* bytes, which are above 0xFF (store/old/keys.ts).
 
 import { isBytes, isWellFormed, mustBe } from "../runtime/index.js";
 import type { ByteString } from "./etcd-commands.js";
@@ -17,7 +16,8 @@ const REPLACEMENT_CHARACTER = "\ufffd";
 /** The first UTF-16 code unit of every escape character. */
 const HIGH_SURROGATE = "\udbff";
 /** The first three of the four bytes of an escape character. */
-const ESCAPE_START = /\xf4\x8f[\xba\xbb]/;
+export const ESCAPE_START = /\xf4\x8f[\xba\xbb]/;
+const SHIFTED_BYTE = /[\u0100-\u01ff]/;
 
 /** Whether a key is ASCII. Such a key is the same string as text and as bytes. */
 export function isAscii(key: string): boolean {
@@ -53,14 +53,14 @@ export function utf16LengthOf(key: string): number {
   return length;
 }
 
-/** Returns the bytes that a Clerk's key, prefix or bound stands for from cluster version 2 on. */
+/** Returns the bytes that a Clerk's key, prefix or bound stands for. */
 export function toByteString(text: string): ByteString {
   const mayHaveEscapes = text.includes(HIGH_SURROGATE);
   return mayHaveEscapes ? encodeWithEscapes(text) : utf8Of(text);
 }
 
 /**
- * Returns the text by which the Clerk names a stored key. It is the inverse of `toByteString` and of `toVersion1Key`.
+ * Returns the text by which the Clerk names a stored key. It is the inverse of `toByteString`.
  */
 export function fromByteString(key: ByteString): string {
   if (isAscii(key)) return key;
@@ -105,28 +105,6 @@ export function prefixEnd(prefix: string): string {
   return [prefix.slice(0, end - 1), String.fromCharCode(prefix.charCodeAt(end - 1) + 1)].join("");
 }
 
-// ---- keys in old data of cluster version 1 --------------------------------------------------------------------------
-//
-// Cluster version 1 sorts keys as JavaScript compares strings, by UTF-16 code units. Version 2 sorts them by their
-// bytes. The orders differ in one respect: UTF-16 puts U+E000 to U+FFFF after the characters above U+FFFF.
-//
-// So version 1 stores a key as its UTF-8, but *shifts* some bytes by adding 0x100 to them:
-// - The lead bytes of U+E000 to U+FFFF, which makes those characters sort last.
-// - The last byte of each escape character, which version 1 treats as ordinary text. That marks the key for the
-//   upgrade.
-//
-// When the version rises, each node converts and reorders the keys with shifted bytes. They keep their values, leases
-// and history.
-
-const BYTES_TO_SHIFT = /[\xee\xef]|(?<=\xf4\x8f[\xba\xbb])[\x80-\xbf]/g;
-const SHIFTED_BYTE = /[\u0100-\u01ff]/;
-
-/** Returns the form in which cluster version 1 stores a key. */
-export function toVersion1Key(text: string): string {
-  if (isAscii(text)) return text;
-  return utf8Of(text).replace(BYTES_TO_SHIFT, (byte) => String.fromCharCode(0x100 + byte.charCodeAt(0)));
-}
-
 /** Whether UTF-16 order and byte order can disagree on which keys come before this text. */
 export function dependsOnOrder(text: string): boolean {
   return /[\ud800-\uffff]/.test(text);
@@ -137,14 +115,7 @@ export function isVersion1Key(key: string): boolean {
   return SHIFTED_BYTE.test(key);
 }
 
-/** Returns the form that a key of cluster version 1 has in cluster version 2. */
-export function upgradedKey(key: string): ByteString {
-  // The key keeps its text. But in version 2, an escape character in that text may stand for a single byte.
-  if (ESCAPE_START.test(key)) return toByteString(fromByteString(key));
-  return unshiftedBytesOf(key).toString("latin1");
-}
-
 /** Returns the bytes of a stored key of either version. Latin-1 keeps only the low byte, which undoes any shift. */
-function unshiftedBytesOf(key: string): Buffer {
+export function unshiftedBytesOf(key: string): Buffer {
   return Buffer.from(key, "latin1");
 }

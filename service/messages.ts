@@ -10,15 +10,13 @@ export const Method = {
    */
   register: "Register",
   /**
-   * Takes `RequestArgs`, and returns one `Result` per command. A pipelined request has one more argument, which
-   * release 0.5.0 rejects: the sequence number of the oldest command whose reply the client awaits.
+   * Takes `RequestArgs`, and returns one `Result` per command. A pipelined request has one more argument: the sequence
+   * number of the oldest command whose reply the client awaits.
    */
   request: "Request",
   /**
-   * Takes `[queries, isLongPoll]`, and returns one result per query. `isLongPoll` has three values:
-   * - true: a long poll, which may wait for later commands.
-   * - null: a plain read, which the server may turn into a long poll.
-   * - false: a plain read, which the server may not turn into one. Only clients up to release 0.6.0 send this.
+   * Takes `[queries, isLongPoll]`, and returns one result per query. `isLongPoll` is true for a query that may wait for
+   * later commands. It is null for a plain read, which the server may turn into a long poll.
    */
   ask: "Ask",
   /** Takes `[session, token]`, and returns no results. The status is `expired` if the session does not exist. */
@@ -30,7 +28,7 @@ export const Method = {
    */
   rules: "Rules",
   /**
-   * Takes `[]`, and returns the server's wall-clock time, or null if it has none. From cluster version 3 on, a leader
+   * Takes `[]`, and returns the server's wall-clock time, or null if it has none. A leader
    * calls this on the other voters, so that one wrong clock cannot make a TTL expire early.
    */
   clock: "Clock",
@@ -64,9 +62,6 @@ export const Status = {
  *     true             absent           it needs a higher version
  *     absent or false  an error code    it is not allowed for any caller
  *     an error code    absent           of a temporary condition; an earlier copy may have been applied
- *
- * The last kind puts its code into `isVersion` for the sake of clients of release 0.2.0. They would conclude from
- * `code` that nothing was applied. As it is, they report NOT_PERMITTED.
  */
 export type Denial = readonly [
   index: number,
@@ -121,6 +116,5 @@ export const LEAVE: readonly number[] = [-1];
 /**
  * Tells the client that other sessions write too. A client that writes alone sends ever larger
  * requests. It should now return to the normal size, because the other sessions' writes wait behind its requests.
- * Clients before 0.12.0 ignore it.
  */
 export const OTHERS_WRITE: readonly number[] = [-2];

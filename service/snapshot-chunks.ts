@@ -19,7 +19,7 @@ import {
 import { BlobReader } from "./blob-reader.js";
 
 /**
- * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of release 0.1 began
+ * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of data format 1 began
  * with it.
  */
 const MAGIC = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
@@ -182,7 +182,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   #checkHeap: (() => void) | undefined;
   #isDone = false;
   #sliceBegan: number;
-  /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
+  /** Whether the snapshot has data format 1: a single chunk without the magic number. */
   readonly isOld: boolean;
   /**
    * @internal True if the server is loading this snapshot from its own storage as it starts. False if, for example, the
@@ -256,7 +256,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
     const reader = this.#reader;
     if (this.isOld) {
-      // A snapshot of release 0.1 has no framing: all of it is one chunk.
+      // A snapshot of data format 1 has no framing: all of it is one chunk.
       this.#isDone = true;
       return { done: false, value: reader.take(reader.length) };
     }

@@ -18,7 +18,7 @@ export type HeaderFields = readonly [
 ];
 
 /**
- * Reads the header chunk and the session chunks from disk. A snapshot of release 0.1 (`isOld`) has only one chunk,
+ * Reads the header chunk and the session chunks from disk. A snapshot of data format 1 (`isOld`) has only one chunk,
  * which is returned alone.
  */
 export async function takeHeaderAndSessions(chunks: SnapshotChunks): Promise<Uint8Array[]> {

@@ -19,7 +19,7 @@ import type { MemberList } from "../consensus/index.js";
 export const FIRST_CLUSTER_VERSION = 1;
 /** The lowest cluster version at which a server serves. */
 export const MIN_SERVING_VERSION = 6;
-/** The newest cluster version that this release supports. features.ts lists what each one changes. */
+/** The newest cluster version that this release supports. old/rules.ts has what earlier ones did differently. */
 export const CLUSTER_VERSION: number = 6;
 /** Stands for the next release's cluster version in simulations of an upgrade. It changes nothing but the number. */
 export const TEST_CLUSTER_VERSION = CLUSTER_VERSION + 1;

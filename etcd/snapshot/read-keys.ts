@@ -21,7 +21,7 @@ import {
 } from "../../kvraft/internal.js";
 import type { ByteString, Item } from "../../kvraft/internal.js";
 import { ChunkedArray, KeyMap, KeySet, utf8Length } from "../../runtime/index.js";
-import { SINCE } from "../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../service/internal.js";
 import { MARK_SENTINEL } from "./format.js";
 import { damage } from "./read-file.js";
 import { isTombstone, keyValueOf, MAX_NUMBER, revisionOf } from "./read-rows.js";
@@ -91,9 +91,6 @@ class Tally implements Memory {
   }
 }
 
-/** With this cluster version, `bytesOf` and `heapBytesOf` measure a short item as a record in a packed page. */
-const AS_PACKED = SINCE.packedPages;
-
 /** Returns the memory of keys and leases in a node, which packs the short items into pages. */
 export function memoryInNode(items: readonly IndexedItem[], leaseCount: number): Memory {
   const tally = new Tally();
@@ -104,8 +101,8 @@ export function memoryInNode(items: readonly IndexedItem[], leaseCount: number):
       // The item will be a packed record in a page. Its memory depends on the value's size (`bytes`) and not on whether
       // the value is text, so an empty value can stand in for the real one.
       const record = { key, value: "", bytes, lease };
-      tally.bytes += bytesOf(record, AS_PACKED);
-      tally.heapBytes += heapBytesOf(record, AS_PACKED);
+      tally.bytes += bytesOf(record, MIN_SERVING_VERSION);
+      tally.heapBytes += heapBytesOf(record, MIN_SERVING_VERSION);
     } else {
       tally.countItem(1, item);
     }

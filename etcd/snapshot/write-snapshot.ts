@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 
 import { borrowValue, etcdRowOf, fromByteString, PackedMap, toByteString, undecoded } from "../../kvraft/internal.js";
 import type { ByteString, Granted, Item, KvStore } from "../../kvraft/internal.js";
-import { supports } from "../../service/internal.js";
+import { followsOldRule } from "../../service/internal.js";
 import { keyValueOf } from "../kv-responses.js";
 import { encodeFrame, encodeKeyValueInto, FRAME_HEADER_BYTES, keyValueBytes } from "../wire/protobuf-encode.js";
 import { TYPES, type Type } from "../wire/schema.js";
@@ -51,8 +51,8 @@ export class SnapshotWriter {
     // `leaseRows` runs later, so fix the set of leases now.
     const presentLeases = store.leases.each();
     this.#leases = leaseRows(store.leases, presentLeases, nowMs);
-    // Older cluster versions store keys in another form. Decoding such a key and encoding it again gives its bytes.
-    const hasByteKeys = supports(store.view.clusterVersion, "byteKeys");
+    // Old data can have keys in another form. Decoding such a key and encoding it again gives its bytes.
+    const hasByteKeys = !followsOldRule(store.view.clusterVersion, "keysInUtf16Order");
     this.#bytesOfKey = hasByteKeys ? (key) => key : (key) => toByteString(fromByteString(key));
     this.revision = this.#keys.revision;
     this.heapBytes = heapToWrite(store, this.#keys.changeCount);

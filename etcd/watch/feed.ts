@@ -18,7 +18,6 @@ import {
   type StoreListener,
   type WatchGroup,
 } from "../../kvraft/internal.js";
-import { SINCE } from "../../service/internal.js";
 import type { ResponseHeader } from "../messages.js";
 import type { Replica } from "../replica.js";
 import type { MemoryShare } from "./budgets.js";
@@ -72,7 +71,7 @@ const GUARANTEED_CHANGES = 16;
  */
 const DECODED_FRACTION = 1 / 3;
 /** With this cluster version, `heapBytesOf` measures an item as an object, and not as a record in a packed page. */
-const AS_OBJECT = SINCE.surcharges;
+const AS_OBJECT = 2;
 /** Adding a change to a list takes this fraction of a step, the unit of work in a time slice (budgets.ts). */
 const LIST_STEPS = 1 / 8;
 

@@ -14,11 +14,12 @@
 // with `supports` came with version 2, so each check tells version 1 from all later ones.
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
-import { supports, type ApplyContext } from "../../service/internal.js";
+import { followsOldRule, type ApplyContext } from "../../service/internal.js";
 import { isRemoval, type UndoEntry } from "./history/changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
-import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
+import { isVersion1Key, toByteString } from "../keys.js";
+import { upgradedKey } from "./old/keys.js";
 import { countsTheSame, Footprint } from "./items/footprint.js";
 import type { AttachedKey } from "./leases/granted.js";
 import { ItemMap, type RemovedItems, type VisibleItems } from "./item-map.js";
@@ -250,9 +251,7 @@ export class Keyspace {
     yield* this.#noteDeleted(removed);
     this.#garbage.push({ items: removed.all.from(), left: removed.all.size });
 
-    // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on
-    // that.
-    if (!supports(clusterVersion, "boundedWork") && this.leases.size > 0) yield* this.#collectIfLeased(removed);
+    if (followsOldRule(clusterVersion, "eagerDetaching") && this.leases.size > 0) yield* this.#collectIfLeased(removed);
     return removed;
   }
 
@@ -293,9 +292,8 @@ export class Keyspace {
     if (undoLog.some(isRemoval)) yield* this.collectAll();
 
     // Undoing a write deletes the key and restores its old item. The delete ends a lease that is dedicated to the key,
-    // so the restore must revive that lease. Cluster version 1 has a flaw here, which all its replicas must reproduce:
-    // it revives only the leases that had ended before the rollback, and so loses this lease.
-    const revivesAll = supports(clusterVersion, "leaseClock");
+    // so the restore must revive that lease.
+    const revivesAll = !followsOldRule(clusterVersion, "rollbackLosesLease");
     const endedBefore = revivesAll ? undefined : this.leases.ended();
     const restore = (item: Item): void => {
       if (revivesAll || endedBefore?.has(item.lease)) this.leases.revive(item.lease);

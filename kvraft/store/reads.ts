@@ -38,7 +38,7 @@ export interface StoreView {
   readonly revision: number;
   /** The revision of the last compaction through etcd's API, or -1. */
   readonly compacted: number;
-  /** The revision that readers see for a key of release 0.1, which stored no revisions. */
+  /** The revision that readers see for a key of data format 1, which has no revisions. */
   readonly unknown: UnknownRevision;
   readonly maxReplyBytes: number;
   /** Converts the Clerk's text to a key of `items` and `history`. */

@@ -4,7 +4,7 @@
 // A `Refusal` is the tuple [reason, the amount that the write would reach, the limit]. If the reason is not a limit,
 // both numbers are 0.
 
-import { supports, type ApplyContext } from "../../service/internal.js";
+import { followsOldRule, type ApplyContext } from "../../service/internal.js";
 import { OUT_OF_BOUNDS, Refused, type IncrementRefusal, type IncrementStep, type Refusal } from "../commands.js";
 import { bytesOf, countsTheSame, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./items/footprint.js";
 import type { Item } from "./items/items.js";
@@ -51,8 +51,7 @@ export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, c
 }
 
 /**
- * Checks a growth of the state on V8's heap. The refusal is `Refused.stateBytes`, because older clients know no
- * separate one for the heap.
+ * Checks a growth of the state on V8's heap. The refusal is `Refused.stateBytes` too.
  */
 export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }: WriteContext): Refusal | null {
   const { heapBytes = Infinity } = limits;
@@ -67,8 +66,7 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
  * item itself may keep its size.
  */
 export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
-  // Lease objects count separately only from cluster version 4 ("packedPages") on; see items/footprint.ts.
-  if (item === undefined || !supports(context.rules, "packedPages")) return null;
+  if (item === undefined || followsOldRule(context.rules, "freeLeaseObjects")) return null;
 
   // If the key has such a lease already (`isOwn`), the new lease only replaces it.
   if (keys.leases.objectOf(item.lease)?.isOwn === true) return null;

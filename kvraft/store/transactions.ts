@@ -5,7 +5,7 @@
 // (dry-run.ts). If the store refuses the dry run, the real branch never runs.
 
 import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
+import { followsOldRule } from "../../service/internal.js";
 import { GetAt, INCREMENT_STEP, isRange, leaseOfPut, MAX_READ_BYTES, OpKind, Refused, ttlOfPut } from "../commands.js";
 import type { Condition, KeyValue, RangeCondition, Refusal, SimpleOp } from "../commands.js";
 import type { IncrementStep, TransactionStep, TransactionResult, WriteOp } from "../commands.js";
@@ -21,7 +21,7 @@ export type TransactionWrite = Extract<WriteOp, { readonly 0: typeof OpKind.tran
 /** The store, as one transaction sees it. */
 export interface TransactionTarget {
   readonly keys: Keyspace;
-  /** The revision that readers see for a key of release 0.1, which stored no revisions. */
+  /** The revision that readers see for a key of data format 1, which has no revisions. */
   readonly unknownRevision: UnknownRevision;
   readonly onValueCompared: ValueObserver;
   write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
@@ -42,8 +42,8 @@ export function* applyTransaction(
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
 
   // The dry run finds refusals such as a missing lease or a value that is too large. It ignores the limits of the whole
-  // store: its bytes, its heap and its number of keys. Cluster version 1 has no dry runs.
-  const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
+  // store: its bytes, its heap and its number of keys.
+  const dryOps = followsOldRule(context.rules, "noDryRun") ? null : yield* dryRunOf(ops, store.keys);
   if (dryOps !== null) {
     const dryResult = yield* runBranch(store, ops, withoutStoreLimits(context), conditionsHeld, dryOps);
     // A refusal begins with a number, and a transaction's result with a boolean.

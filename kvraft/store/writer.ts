@@ -9,7 +9,6 @@
 //     writes/lease-writes.ts    creates and ends leases
 //     writes/item-writes.ts     checks the limits, and changes a key
 //     writes/revision.ts        numbers the changes, and can undo them
-//     writes/behaviour.ts       how commands of older cluster versions differ
 //
 // An Append goes `applyQuickly` -> `KeyCommands.apply` -> `ItemWrites.append`. Its result goes back to the client's
 // session, which caches it for retries. On the leader, service/server/waiters.ts also hands it to the waiting RPC,
@@ -19,6 +18,7 @@
 // the history, in which replicas may differ. A write that the store cannot take has a `Refusal` as its result.
 
 import { mustPause, runToEnd, type Steps } from "../../runtime/index.js";
+import { followsOldRule } from "../../service/internal.js";
 import { isQuick } from "../command-table.js";
 import { CheckpointAt, ExpireAt, GrantAt, OpKind, RevokeAt } from "../commands.js";
 import type { Effect, LeaderOp, Refusal, ResultOf, SimpleOp, WriteOp, WriteResult } from "../commands.js";
@@ -35,7 +35,6 @@ import { ItemWrites } from "./writes/item-writes.js";
 import { KeyCommands, type KeyCommand } from "./writes/key-commands.js";
 import { LeaseWrites } from "./writes/lease-writes.js";
 import { Revision, type RevisionListener } from "./writes/revision.js";
-import { behaviourOf } from "./writes/behaviour.js";
 
 export type QuickWrite = KeyCommand | EtcdPut;
 type PutFor = Extract<WriteOp, { readonly 0: typeof OpKind.putFor }>;
@@ -121,7 +120,8 @@ export class Writer {
    */
   #advanceTtlClock(op: WriteOp | LeaderOp, context: WriteContext): void {
     const { leases } = this.#keys;
-    leases.ttlClock.advance(stampOf(op), leases.term, behaviourOf(context).ttlsHaveDeadlines);
+    const hasDeadlines = !followsOldRule(context.rules, "ttlsWithoutDeadlines");
+    leases.ttlClock.advance(stampOf(op), leases.term, hasDeadlines);
   }
 
   *#dispatch(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
@@ -194,7 +194,7 @@ export class Writer {
   *#putFor([, key, value, id, ttlMs, queue]: PutFor, context: WriteContext): Steps<WriteResult> {
     // Of the keys with a TTL, only those of locks get keep-alives.
     const isLock = queue !== undefined;
-    const isRenewed = isLock || !behaviourOf(context).tracksKeepAlives;
+    const isRenewed = isLock || followsOldRule(context.rules, "allLeasesAreRenewed");
     yield* this.#keys.makeRoom(maxGrowthOf(key, value), context);
     const result = this.#leaseWrites.putWithTtl(key, value, { id, ttlMs, isRenewed }, context);
     if (isRefusal(result)) return result;

@@ -6,7 +6,7 @@
 // There are two scales. The small one counts 250 revisions per millisecond since 2026, and stays within 14 digits. The
 // large one counts microseconds since 1970. A store that has reached the large scale stays on it.
 
-import { supports } from "../../service/internal.js";
+import { followsOldRule } from "../../service/internal.js";
 
 /** This leaves 10^15 revisions before numbers stop being exact. */
 export const MAX_FLOOR = 8e15;
@@ -14,7 +14,7 @@ export const MAX_FLOOR = 8e15;
 export const SMALL_LIMIT = 1e14;
 /** The small scale reaches its limit in 2038. */
 const SMALL_SCALE = { sinceMs: Date.UTC(2026, 0, 1), revisionsPerMs: 250 };
-/** The scale of release 0.2.0, which counts from 1970. */
+/** The large scale counts from 1970. */
 const MICROSECONDS_PER_MS = 1000;
 
 /** Returns the revision that the time of day gives on the scale of a store whose highest number is `known`. */
@@ -43,7 +43,5 @@ export function floorAt(nowMs: number, known: number, clusterVersion: number): n
 
 /** Returns the floor that the time of day alone gives, on the scale of such a backup. */
 export function lowestFloorAt(nowMs: number, known: number, clusterVersion: number): number {
-  // A backup of a lower cluster version gets the large scale, because release 0.2.0 may already have restored it on
-  // that scale.
-  return revisionOfClock(nowMs, supports(clusterVersion, "scaledRestoreFloor") ? known : Infinity);
+  return revisionOfClock(nowMs, followsOldRule(clusterVersion, "largeRestoreScale") ? Infinity : known);
 }

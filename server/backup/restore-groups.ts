@@ -10,7 +10,14 @@ import { EntryType } from "../../consensus/index.js";
 import { oldFormat, type Retention } from "../../kvraft/internal.js";
 import { guardHeap, HeapTooSmallError } from "../../runtime/index.js";
 import { concatBytes, decode, encode, Internal, InvariantError, SnapshotBlob } from "../../runtime/index.js";
-import { EntryKind, joinChunks, Sessions, SINCE, SnapshotChunks, splitSessions } from "../../service/internal.js";
+import {
+  EntryKind,
+  joinChunks,
+  Sessions,
+  MIN_SERVING_VERSION,
+  SnapshotChunks,
+  splitSessions,
+} from "../../service/internal.js";
 import { clusterTag, FIRST_RULES } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
 import { GroupStore } from "../../shards/internal.js";
@@ -157,7 +164,7 @@ export async function replayStore(group: BackupGroup, retention = NO_HISTORY): P
   let damagedKey: string | undefined;
   store[Internal.hooks].onDamagedCopy = (key) => void (damagedKey ??= key);
 
-  // With `oldFormat`, the replay also reads the entries and snapshots of release 0.1.
+  // With `oldFormat`, the replay also reads the entries and snapshots of data format 1.
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
   const position = positionOf(group);
   return {
@@ -189,11 +196,10 @@ export async function replaySystem(
 }
 
 /**
- * Returns a group whose log has one entry, which sets its versions, as the first leader of a new cluster does. The
- * cluster version, which gates the features that a group may use, is the first one with cluster identities.
+ * Returns a group whose log has one entry, which sets its versions, as the first leader of a new cluster does.
  */
 function newGroup(name: string, kind: GroupKind): BackupGroup {
-  const clusterVersion = clusterTag(SINCE.clusterIdentity);
+  const clusterVersion = clusterTag(MIN_SERVING_VERSION);
   const machineVersion = FIRST_RULES;
   const versionEntry = encode([EntryKind.rules, ...clusterVersion, machineVersion]);
   return { name, kind, index: 0, term: 0, snapshot: null, entries: [[FIRST_TERM, EntryType.command, versionEntry]] };

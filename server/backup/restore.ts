@@ -22,7 +22,7 @@ import {
   timeOfDay,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
-import { randomToken, SINCE } from "../../service/internal.js";
+import { randomToken, MIN_SERVING_VERSION } from "../../service/internal.js";
 import type { NewStore } from "../../shards/internal.js";
 import { absolutePath, realDiskFor } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
@@ -266,7 +266,7 @@ async function writeEtcd(file: EtcdFile, resolved: ResolvedOptions, context: Wri
   const nowMs = timeOfDay(runtime);
   // The last argument is the backup's cluster version, which a file of etcd lacks. This one gives the smaller of the
   // two scales in floor.ts, because some clients of etcd cannot handle larger revisions.
-  const floor = floorAt(nowMs, Math.max(above, database.highestNumber), SINCE.scaledRestoreFloor);
+  const floor = floorAt(nowMs, Math.max(above, database.highestNumber), MIN_SERVING_VERSION);
   const rebase = keepRevisions ? null : { floor, dropped: progressKeysOf(skipMissedJobs ? jobs : []) };
   const revision = rebase?.floor ?? database.revision;
 

@@ -13,7 +13,7 @@
 // If a group's log is missing altogether, there are no files to give up, and `replaceLost` does it in one step.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
-import { newestClusterVersion, supports } from "../../service/internal.js";
+import { newestClusterVersion, followsOldRule } from "../../service/internal.js";
 import { joinPath, type ClosedEnd, type LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -558,12 +558,11 @@ export class Identity {
  *
  * - "must-match": it must name the recorded founders.
  * - "sets-founders": it replaces the recorded founders, because nothing ties the directory to them yet.
- * - "contacts": it only says where to ask for the members, because they can change. They could not while the directory
- *   was at cluster version 1.
+ * - "contacts": it only says where to ask for the members, because they can change.
  */
 function roleOfNodesSetting(found: StoredContent, config: ResolvedNode): "must-match" | "sets-founders" | "contacts" {
   const wasNeverAdmitted = found.blank === true && found.admitted === false;
-  if (!wasNeverAdmitted) return supports(found.clusterVersion ?? 1, "memberChanges") ? "contacts" : "must-match";
+  if (!wasNeverAdmitted) return followsOldRule(found.clusterVersion ?? 1, "fixedMembers") ? "must-match" : "contacts";
 
   if (config.join || config.replaceLostData) return "sets-founders";
   const hasMetPeers = Object.keys(found.peers ?? {}).length > 0;

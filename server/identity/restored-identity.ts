@@ -2,7 +2,7 @@
 // incarnation of every node's directory, so the nodes know each other from the start.
 
 import type { Disk } from "../../runtime/index.js";
-import { SINCE } from "../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../service/internal.js";
 import type { ClosedEnd } from "../../storage/index.js";
 import type { KnownPeer } from "../protocol/admin.js";
 import { makeDirectory, write } from "./identity-file.js";
@@ -37,6 +37,6 @@ export async function writeRestoredIdentity(directory: string, node: RestoredNod
   const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
   await makeDirectory(directory, disk);
   const groups = Object.fromEntries(Object.entries(node.ends).map(([group, { segment }]) => [group, segment]));
-  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: SINCE.memberChanges };
+  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MIN_SERVING_VERSION };
   await write(directory, { format: 2, ...cluster, ...own }, disk);
 }

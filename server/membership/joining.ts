@@ -16,7 +16,7 @@
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, shell } from "../../runtime/index.js";
-import { SINCE } from "../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import { DataLostError, NotAMemberError } from "../identity/admission.js";
@@ -295,7 +295,7 @@ export class Joining {
     }
 
     const { generation } = newest;
-    const clusterVersion = Math.max(identity.clusterVersion, SINCE.memberChanges);
+    const clusterVersion = Math.max(identity.clusterVersion, MIN_SERVING_VERSION);
     const learned = { instanceId: source.instanceId, clusterIdentity: this.#clusterToJoin, clusterVersion };
     const isAdded = await tryPersist(() => identity.advance({ type: "listed", generation }, learned));
     if (isAdded) logger.info({ generation }, "this node was added to the cluster");

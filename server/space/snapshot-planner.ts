@@ -13,7 +13,6 @@
 import { remainingOptionsOf, type KVReplica } from "../../kvraft/internal.js";
 import { ignoreExpected, Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
 import type { Group } from "../group/group.js";
 import { liveBytesOf, stateBytesOf, type GroupSpace } from "./group-space.js";
 import type { SpaceKeeper } from "./keeper.js";
@@ -257,7 +256,7 @@ export class SnapshotPlanner {
       unapplied: lastIndex - kv.lastApplied,
       sizes,
       stateBytes: stateBytesOf(group),
-      keysToPage: supports(kv.versions.cluster, "packedPages") ? kv.store[Internal.unpagedKeys] : 0,
+      keysToPage: kv.isServing ? kv.store[Internal.unpagedKeys] : 0,
       snapshotBytes,
       nextBytes: liveBytesOf(group) + this.#uncountedBytes,
       fileBytes: files?.fileBytes ?? snapshotBytes + log.bytes,

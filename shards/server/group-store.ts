@@ -13,7 +13,7 @@ import { Internal, type Steps } from "../../runtime/index.js";
 import { highestNumberOf, isRefusal, isShardKind, KvStore, OpAt, OpKind, Refused } from "../../kvraft/internal.js";
 import { prefixEnd, touchedByWrite } from "../../kvraft/internal.js";
 import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
-import { supports } from "../../service/internal.js";
+import { followsOldRule } from "../../service/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
 import { discardUnsupported } from "./old/arrivals.js";
@@ -345,8 +345,7 @@ export class GroupStore extends KvStore {
     // Never drop what may be the only copy: one that is serving, or the frozen source of the move to `epoch`.
     if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
 
-    // Without live moves no move is cancelled, so the only copy to drop is a former owner's, frozen at this epoch.
-    if (!supports(rules, "liveMoves")) {
+    if (followsOldRule(rules, "onlyFrozenShardsDrop")) {
       if (slot === undefined || slot.state === "gone") return Outcome.done;
       if (slot.epoch < epoch || slot.state !== "frozen") return Outcome.conflict;
     }

@@ -7,7 +7,7 @@
 // is written anew, without any old address.
 
 import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
-import { SINCE } from "../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../service/internal.js";
 import { checkConfig, leaveGroups, withoutIdentity, type ShardConfig, type ShardGroup } from "../config.js";
 import { CONFIG_KEY, CONFIGS, CURRENT_KEY, IDENTITIES, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
 import type { Placement, ShardMapState, StoreIdentity } from "../map.js";
@@ -190,7 +190,7 @@ export class SavedStore {
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();
     void map.restore(emptySnapshot(floor));
-    const context = { rules: SINCE.shards, limits: MAP_LIMITS };
+    const context = { rules: MIN_SERVING_VERSION, limits: MAP_LIMITS };
     const put = (key: string, value: unknown): unknown => map.apply([OpKind.put, key, JSON.stringify(value)], context);
 
     // Keep the keys that are not the map's own state or configurations, which are rewritten below. Skip keys with a

@@ -23,7 +23,7 @@ import {
   runToEnd,
   type Steps,
 } from "../../runtime/index.js";
-import { extendChecksum, NO_LIMITS, SINCE, supports } from "../../service/internal.js";
+import { extendChecksum, NO_LIMITS, MIN_SERVING_VERSION } from "../../service/internal.js";
 import { KvStore, rebasedSnapshot, RestoredState, type WriteContext, type WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
 
@@ -50,7 +50,7 @@ interface Batch {
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
 export function emptySnapshot(floor: number): Iterable<Uint8Array> {
   const store = new KvStore();
-  store.onRules(SINCE.shards);
+  store.onRules(MIN_SERVING_VERSION);
   return rebasedSnapshot(store, floor, new Set());
 }
 
@@ -225,7 +225,7 @@ export class Arrival {
   /** Returns the state after the last part, or null if the stream is truncated or no snapshot of a shard. */
   *finish(): Steps<RestoredState | null> {
     const restored = this.#restored;
-    if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !supports(restored.clusterVersion, "shards")) return null;
+    if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !restored.keyspace.isUpgraded) return null;
     if (this.#replayStore === undefined) yield* this.#finishSnapshot();
 
     // The terms of the old group mean nothing here. No leader has term 0, so the leases behave as after an election:

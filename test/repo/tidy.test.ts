@@ -301,7 +301,7 @@ describe("tidy rules", () => {
   });
 
   test("a cluster version that is compared with a number is found", () => {
-    const text = 'clusterVersion() >= 3; a.versions.cluster < 2; supports(clusterVersion, "shards");';
+    const text = 'clusterVersion() >= 3; a.versions.cluster < 2; followsOldRule(clusterVersion, "noDryRun");';
     expect(versionProblems(parseTree({ "kvraft/a.ts": text }))).toHaveLength(2);
   });
 });

@@ -109,14 +109,20 @@ export const FIXTURES: readonly Fixture[] = RELEASES.flatMap((release, age) => {
   });
 });
 
+/** This fixture holds transcripts (transcripts.ts) instead of images. */
+export const TRANSCRIPTS = {
+  release: RELEASES.find(({ name }) => name === ONLY.held)!,
+  path: join(FIXTURES_DIRECTORY, `${ONLY.held}/transcripts.msgpack.br`),
+};
+
 const packr = new Packr({ useRecords: false, variableMapSize: true });
 
-export function readFixture({ path }: Fixture): Image[] {
-  return packr.unpack(brotliDecompressSync(readFileSync(path))) as Image[];
+export function readFixture<T = Image>({ path }: Pick<Fixture, "path">): T[] {
+  return packr.unpack(brotliDecompressSync(readFileSync(path))) as T[];
 }
 
 /** Refuses to replace a fixture, whose files a later recording would write differently. */
-export function writeFixture({ path }: Fixture, images: readonly Image[]): void {
+export function writeFixture({ path }: Pick<Fixture, "path">, images: readonly object[]): void {
   // The images and nodes of a fixture repeat each other, which only the largest window shows.
   const params = {
     [constants.BROTLI_PARAM_LGWIN]: constants.BROTLI_MAX_WINDOW_BITS,

@@ -62,7 +62,7 @@ export function etcdRowOf(item: Item, keysOnly = false): EtcdRow {
   return [key, keysOnly ? "" : item.value, etcdRevision(created), etcdRevision(modified), etcdVersionOf(item), lease];
 }
 
-/** A key that release 0.1 wrote has revision 0. That means "absent" to etcd's clients, so they see 1 instead. */
+/** A key of data format 1 has revision 0. That means "absent" to etcd's clients, so they see 1 instead. */
 function etcdRevision(revision: number): number {
   return revision || 1;
 }

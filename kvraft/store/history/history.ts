@@ -24,7 +24,8 @@
 // `charge` reports CPU work to the meter that tells a long operation when to pause.
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
-import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
+import { isVersion1Key, prefixEnd } from "../../keys.js";
+import { upgradedKey } from "../old/keys.js";
 import { ChangeIndex, firstFrom, type FrozenIndex } from "./change-index.js";
 import {
   ChangeLog,
@@ -267,8 +268,8 @@ export class History {
   // ---- single records -----------------------------------------------------------------------------------------------
 
   /**
-   * Converts the keys to their stored form in cluster version 2 (keys.ts). A record is replaced and not modified,
-   * because a snapshot may share it.
+   * Converts the keys to their stored form in cluster version 2 (../old/keys.ts). A record is replaced and not
+   * modified, because a snapshot may share it.
    */
   *upgrade(): Steps {
     for (let position = this.#changes.base + 1; position <= this.#changes.last; position++) {

@@ -9,10 +9,10 @@
 //   object    2 and 3           the same, plus surcharges for its type of value and its lease
 //   packed    4 and later       a record in a page (a buffer outside V8's heap) if it is short, and otherwise an object
 //
-// Every item counts as a JavaScript object before version 4, even if this replica has packed it, because a peer may run
-// a release that packs nothing. In a page, `ITEM_BYTES` stands for an item's metadata and its share of unused space.
+// In a page, `ITEM_BYTES` stands for an item's metadata and its share of unused space. Only the replay of an old log
+// uses the first two formulas.
 
-import { supports } from "../../../service/internal.js";
+import { followsOldRule } from "../../../service/internal.js";
 import { isQueueKey } from "../../commands.js";
 import { isShort } from "./item-record.js";
 import { ITEM_BYTES, LONG_TEXT_HEAP_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
@@ -80,17 +80,25 @@ export function countsTheSame(item: Sized, next: Sized): boolean {
   );
 }
 
+type Formula = "plain" | "object" | "packed";
+
+function formulaOf(clusterVersion: number): Formula {
+  if (followsOldRule(clusterVersion, "plainSizes")) return "plain";
+  return followsOldRule(clusterVersion, "objectSizes") ? "object" : "packed";
+}
+
 /** Returns what an item counts against `limits.stateBytes`. */
 export function bytesOf(item: Sized | undefined, clusterVersion: number): number {
   if (item === undefined) return 0;
-  if (supports(clusterVersion, "packedPages")) return packedBytesOf(item);
-  return supports(clusterVersion, "surcharges") ? objectBytesOf(item) : plainBytesOf(item);
+  const formula = formulaOf(clusterVersion);
+  if (formula === "packed") return packedBytesOf(item);
+  return formula === "object" ? objectBytesOf(item) : plainBytesOf(item);
 }
 
 /** Returns what an item counts against `limits.heapBytes`. */
 export function heapBytesOf(item: Sized | undefined, clusterVersion: number): number {
   if (item === undefined) return 0;
-  if (supports(clusterVersion, "packedPages")) return packedHeapBytesOf(item);
+  if (formulaOf(clusterVersion) === "packed") return packedHeapBytesOf(item);
   return bytesOf(item, clusterVersion) - offHeapBytesOf(item.value, item.bytes);
 }
 
@@ -137,16 +145,17 @@ export class Footprint {
   }
 
   bytes(leases: LeaseCounts, clusterVersion: number): number {
-    if (!supports(clusterVersion, "surcharges")) return this.#plainBytes;
-    const items = supports(clusterVersion, "packedPages") ? this.#packedBytes : this.#objectBytes;
+    const formula = formulaOf(clusterVersion);
+    if (formula === "plain") return this.#plainBytes;
+    const items = formula === "packed" ? this.#packedBytes : this.#objectBytes;
     return items + leases.sharedCount * Surcharge.lease;
   }
 
-  /** Cluster version 1 has no sum of its own here, and uses the object formula. */
+  /** The plain formula has no sum of its own here, and uses the object formula. */
   heapBytes(leases: LeaseCounts, clusterVersion: number): number {
     const shared = leases.sharedCount * Surcharge.lease;
-    if (!supports(clusterVersion, "packedPages")) return shared + this.#objectHeapBytes;
-    // Take the lower of the two formulas, because the upgrade to version 4 must not make a store count as fuller.
+    if (formulaOf(clusterVersion) !== "packed") return shared + this.#objectHeapBytes;
+    // Take the lower of the two formulas, because an upgrade must not make a store count as fuller.
     return (
       shared + Math.min(this.#objectHeapBytes, this.#packedHeapBytes + leases.dedicatedObjects * LEASE_OBJECT_BYTES)
     );

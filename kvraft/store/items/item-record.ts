@@ -1,6 +1,6 @@
 // The binary encoding of an item (a key with its value and metadata) as a record in a page of the store's B+tree
 // (tree/records.ts). After the key come the varints `version`, `modified`, `created`, `base` and the flags, then the
-// lease's id if there is one, and last the value. Snapshots of cluster version 4 hold these records.
+// lease's id if there is one, and last the value. Snapshots hold these records.
 
 import { isWellFormed } from "../../../runtime/index.js";
 import type { Int64 } from "../../etcd-commands.js";

@@ -2,7 +2,7 @@
 // item counts against the memory limit.
 
 import { InvariantError, utf8Length } from "../../../runtime/index.js";
-import { supports } from "../../../service/internal.js";
+import { followsOldRule } from "../../../service/internal.js";
 import type { KeyValue, Value } from "../../commands.js";
 import type { Int64 } from "../../etcd-commands.js";
 import { fromByteString } from "../../keys.js";
@@ -23,7 +23,7 @@ export interface Item {
    */
   readonly base: number;
   /**
-   * The revisions that created and last modified the key. They are 0 for a write of release 0.1, which stored no
+   * The revisions that created and last modified the key. They are 0 for a write of data format 1, which has no
    * revisions.
    */
   readonly created: number;
@@ -44,7 +44,7 @@ export interface PublicItem extends Item {
 /** The estimated memory overhead per key. All replicas enforce the store's limit with it, so it must never change. */
 export const ITEM_BYTES = 160;
 
-/** Additional memory estimates that count from cluster version 2 on. Like `ITEM_BYTES`, they must never change. */
+/** Additional memory estimates. Like `ITEM_BYTES`, they must never change. */
 export const Surcharge = {
   /** The overhead of a byte value: the two objects around its bytes. */
   bytesValue: 200,
@@ -93,14 +93,13 @@ export function offHeapBytesOf(value: StoredValue, bytes: number): number {
 }
 
 /**
- * Release 0.1 stored no revisions, so the keys that it wrote have 0 in `created` and `modified`. Readers and
- * comparisons see this number instead. It is 1 from cluster version 2 ("etcdApi") on. Before that it is 0, which also
- * stands for an absent key.
+ * Data format 1 has no revisions, so its keys have 0 in `created` and `modified`. Readers and
+ * comparisons see this number instead. It is 1, because 0 stands for an absent key, except in the replay of old data.
  */
 export type UnknownRevision = 0 | 1;
 
 export function unknownRevisionIn(clusterVersion: number): UnknownRevision {
-  return supports(clusterVersion, "etcdApi") ? 1 : 0;
+  return followsOldRule(clusterVersion, "unknownRevisionIsZero") ? 0 : 1;
 }
 
 /** Returns an item as the Clerk sees it, with its key as text. */

@@ -14,7 +14,7 @@ export type StoredRow =
 export type StoredRevision = readonly [revision: number, ...changes: StoredRow[]];
 
 /**
- * Returns an item's row, without decoding the value. A key that release 0.1 wrote has 0 for its revisions, and the row
+ * Returns an item's row, without decoding the value. A key of data format 1 has 0 for its revisions, and the row
  * shows the number `unknownRevision`, which is 0 or 1, in their place.
  */
 export function storedRowOf(

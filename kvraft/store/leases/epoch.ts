@@ -5,9 +5,6 @@
 //     0 and above    a start on the lease clock (lease-clock.ts)
 //     -1 to -3       the TTL has not begun (`Pending`)
 //     -4 and below   a start on the TTL clock (ttl-clock.ts), stored as `ORIGIN - start`, so 100 becomes -104
-//
-// Release 0.2.0 has no TTL clock, but may receive such leases when a shard moves. It reads any negative number as a TTL
-// that has not begun, so it never expires them early.
 
 /** A group of leases whose TTLs count from the same time. They share this object, so one change starts them all. */
 export interface Epoch {

@@ -22,7 +22,7 @@ import type { TtlClock } from "./ttl-clock.js";
 
 /**
  * A lease as the tree stores it. The tree requires the field names `key`, `version` and `modified`, which have other
- * meanings here. Snapshots of cluster version 4 hold these records.
+ * meanings here. Snapshots hold these records.
  */
 export interface TtlRecord {
   /** The id, as `ID_BYTES` big-endian bytes. */

@@ -1,10 +1,9 @@
-// The wall-clock deadlines of keys with a TTL, from cluster version 4 on.
+// The wall-clock deadlines of keys with a TTL.
 //
 // A key's deadline is its end on the replicated TTL clock (ttl-clock.ts) plus an offset: how far the wall clock was
 // ahead of the TTL clock at its write. That offset rarely changes, so it is run-length encoded: consecutive writes with
 // about the same offset form a cohort. A key therefore needs no memory for its deadline, and counting downtime costs
-// the same for any number of keys. The cohorts travel at the end of a snapshot's header, which release 0.3.0 ignores,
-// so a shard can still move to a group of that release.
+// the same for any number of keys. The cohorts travel at the end of a snapshot's header.
 //
 // For example, key A is put at 100 s on the TTL clock, at 12:00:00. The wall clocks are then set back an hour, and key
 // B is put at 110 s, at 11:00:10. Its offset differs, so it begins a new cohort. The cluster stops, and starts at
@@ -18,8 +17,7 @@
 // A deadline can be late by `TOLERANCE_MS` plus a round trip. It can be later if the wall clocks jump so often that
 // there would be more than `MAX_COHORTS`.
 //
-// An upgrade from cluster version 3 derives the deadlines from the leader's last reading of the clocks. A shard that
-// moves to a group at version 3 loses them, so its keys can regain time.
+// An upgrade from cluster version 3 derives the deadlines from the leader's last reading of the clocks.
 
 import { bisect } from "../../../runtime/index.js";
 import type { ConfirmedTime } from "../../stamps.js";

@@ -8,9 +8,10 @@
 // and decodes that after the restore. A node that is set to keep all history until etcd's Compact defers nothing.
 
 import { decodePooled, InvariantError, KeySet, runToEnd } from "../../../runtime/index.js";
-import { SINCE, supports } from "../../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../../service/internal.js";
 import type { Value } from "../../commands.js";
-import { toVersion1Key, utf8Of } from "../../keys.js";
+import { utf8Of } from "../../keys.js";
+import { toVersion1Key } from "../old/keys.js";
 import { pastOf, WHOLE_VALUE, type Past } from "../history/change-log.js";
 import { History, MAX_UNPACKED_BYTES } from "../history/history.js";
 import { sizeOf, type Item } from "../items/items.js";
@@ -28,10 +29,13 @@ import { damagedPage } from "../tree/records.js";
 const SLICE_LEASES = 4096;
 /** The position of the records in the chunk of a page. */
 const PAGE_AT = 1;
+/** A snapshot does not name its cluster version, but its fields show that it has at least one of these. */
+const VERSION_OF_LEASE_CLOCK = 2;
+const VERSION_OF_PAGES = 4;
 
-function keyOfCell(cell: Value, clusterVersion: number): string {
+function keyOfCell(cell: Value, hasByteKeys: boolean): string {
   if (typeof cell !== "string") return Buffer.from(cell).toString("latin1");
-  return supports(clusterVersion, "byteKeys") ? utf8Of(cell) : toVersion1Key(cell);
+  return hasByteKeys ? utf8Of(cell) : toVersion1Key(cell);
 }
 
 /**
@@ -40,13 +44,13 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
  *
  * The cells are read in place, because a snapshot may have millions of rows, and copying each would be slow.
  */
-function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Item {
+function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, hasByteKeys: boolean): Item {
   const cell = cells[at + ItemAt.value];
   // In place of the text from before an append, a history row has its length.
   const value = typeof cell === "number" ? "" : (cell as Value);
   const bytes = sizeOf(value);
   return {
-    key: keyOfCell(cells[at + ItemAt.key] as Value, clusterVersion),
+    key: keyOfCell(cells[at + ItemAt.key] as Value, hasByteKeys),
     value: toStored(value, bytes),
     bytes,
     version: cells[at + ItemAt.version] as number,
@@ -61,8 +65,8 @@ function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVer
  * Reads a row of the history as the undo record (`Past`) of one change. The row has a revision, and then the key's item
  * before that revision. Version 0 means "absent".
  */
-function changeAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Past {
-  const item = itemAt(cells, at + 1, hasBase, clusterVersion);
+function changeAt(cells: readonly Cell[], at: number, hasBase: boolean, hasByteKeys: boolean): Past {
+  const item = itemAt(cells, at + 1, hasBase, hasByteKeys);
   const cell = cells[at + 1 + ItemAt.value];
   // For an append, the value's cell has the length of the old text.
   const appendedAt = typeof cell === "number" ? cell : WHOLE_VALUE;
@@ -114,9 +118,9 @@ function countChanges(bytes: Uint8Array): number {
   return view.getInt8(ROWS_PREFIX.kindAt) === ChunkKind.basedHistory && Number.isInteger(count) ? count : 0;
 }
 
-function* changesIn(bytes: Uint8Array, clusterVersion: number): Generator<Past> {
+function* changesIn(bytes: Uint8Array, hasByteKeys: boolean): Generator<Past> {
   const cells = decodeChunk(bytes);
-  for (let at = 1; at < cells.length; at += BASED_PAST_CELLS) yield changeAt(cells, at, true, clusterVersion);
+  for (let at = 1; at < cells.length; at += BASED_PAST_CELLS) yield changeAt(cells, at, true, hasByteKeys);
 }
 
 /** The state of a store while it is read from a snapshot. */
@@ -129,8 +133,8 @@ export class RestoredState {
   /** Bounds the history, because the snapshot may come from a node with more memory. */
   retention: Retention | undefined;
   /**
-   * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of
-   * a transaction; only a key's first row holds its state before the revision.
+   * The keys seen so far in the history revision that is being restored. Cluster version 1 may have a row for every
+   * write of a transaction; only a key's first row holds its state before the revision.
    */
   #seen = { revision: 0, keys: new KeySet() };
   /** The leases for which `finish` has yet to check that their key exists. */
@@ -149,7 +153,8 @@ export class RestoredState {
   add(bytes: Uint8Array): void {
     if (this.mayDeferHistory && this.#deferHistory(bytes)) return;
 
-    const { clusterVersion, keyspace } = this;
+    const { keyspace } = this;
+    const hasByteKeys = keyspace.isUpgraded;
     const chunk = decodeChunk(bytes);
     const rows = function* (cells: number): Generator<readonly Cell[]> {
       for (let at = 1; at < chunk.length; at += cells) yield chunk.slice(at, at + cells);
@@ -168,7 +173,7 @@ export class RestoredState {
       case ChunkKind.items:
       case ChunkKind.basedItems: {
         const rowCells = hasBase ? BASED_ITEM_CELLS : ITEM_CELLS;
-        for (let at = 1; at < chunk.length; at += rowCells) keyspace.add(itemAt(chunk, at, hasBase, clusterVersion));
+        for (let at = 1; at < chunk.length; at += rowCells) keyspace.add(itemAt(chunk, at, hasBase, hasByteKeys));
         if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / rowCells;
         return;
       }
@@ -194,7 +199,7 @@ export class RestoredState {
   #expectPages(): void {
     // `#addHeader` has upgraded the keyspace if it has read a header of cluster version 2 or later.
     if (!this.keyspace.isUpgraded) throw damagedPage("the snapshot's header is missing or too old for it");
-    this.clusterVersion = SINCE.packedPages;
+    this.clusterVersion = VERSION_OF_PAGES;
   }
 
   #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
@@ -203,8 +208,10 @@ export class RestoredState {
 
     // The header does not name its cluster version. But only version 2 and later write the lease clock, and those
     // versions also store keys as bytes.
-    if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
-    if (supports(this.clusterVersion, "byteKeys")) runToEnd(keyspace.upgradeInSteps());
+    if (clockMs !== undefined) {
+      this.clusterVersion = VERSION_OF_LEASE_CLOCK;
+      runToEnd(keyspace.upgradeInSteps());
+    }
 
     this.revision = revision;
     keyspace.deletedVersion = deletedVersion;
@@ -227,7 +234,7 @@ export class RestoredState {
     if (history.bytes >= Math.min(retention.historyBytes, MAX_UNPACKED_BYTES)) return false;
 
     // The generator decodes the chunk only when the history first asks for a change.
-    const lazyChanges = changesIn(bytes, this.clusterVersion);
+    const lazyChanges = changesIn(bytes, this.keyspace.isUpgraded);
     const estimatedBytes = CHUNK_BYTES;
     history.reserveSaved(lazyChanges, count, estimatedBytes, this.#maxHistoryBytes);
     this.hasDeferredHistory = true;
@@ -246,7 +253,7 @@ export class RestoredState {
     // Only a snapshot of cluster version 1, whose rows have no base, can have several rows for a key in one revision.
     const mayRepeatKeys = !hasBase;
     for (let at = 1; at < chunk.length; at += rowCells) {
-      const past = changeAt(chunk, at, hasBase, this.clusterVersion);
+      const past = changeAt(chunk, at, hasBase, this.keyspace.isUpgraded);
       if (!mayRepeatKeys || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
     }
   }
@@ -262,8 +269,8 @@ export class RestoredState {
   get #maxHistoryBytes(): number {
     const { history, keyspace, retention } = this;
     if (retention === undefined) return Infinity;
-    // A snapshot does not reveal its exact cluster version, so the keys are measured as version 4 does.
-    return retention.historyBytes + spareBytes(retention, keyspace, SINCE.packedPages, history);
+    // A snapshot does not reveal its exact cluster version, so the keys are measured by the current formula.
+    return retention.historyBytes + spareBytes(retention, keyspace, MIN_SERVING_VERSION, history);
   }
 
   /**
@@ -274,7 +281,8 @@ export class RestoredState {
    */
   finish(): boolean {
     const { leases } = this.keyspace;
-    if (!supports(this.clusterVersion, "leaseClock")) return false;
+    // Cluster version 1 has no garbage with leases.
+    if (!this.keyspace.isUpgraded) return false;
     // Pages are saved only while there is no garbage. So a snapshot with pages of TTL leases needs no check, which
     // saves visiting those many leases.
     this.#leasesToCheck ??= this.#hasTtlPages ? [].values() : leases.each();

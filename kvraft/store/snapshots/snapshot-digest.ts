@@ -13,7 +13,7 @@ const CELLS_PER_ROW = new Map<unknown, number>([
 ]);
 
 /**
- * The digest of an encoded snapshot, from cluster version 2 on. It is the same on all replicas that have collected
+ * The digest of an encoded snapshot. It is the same on all replicas that have collected
  * their garbage: it leaves out the history, and adds up the rows' checksums, so that neither their order nor the ends
  * of chunks matter.
  */

@@ -1,11 +1,10 @@
 // The store's snapshot format: a header chunk, followed by chunks of leases, items and history. Each of those is a flat
 // array that starts with its `ChunkKind` and continues with rows of a fixed number of cells. A key is stored as text if
 // it is valid UTF-8, and otherwise as bytes. From cluster version 4 on, a chunk may instead hold a page of records
-// (tree/saved-pages.ts), which is much faster to write and to load. A shard always moves as rows, because its target
-// may run an earlier release.
+// (tree/saved-pages.ts), which is much faster to write and to load. A shard always moves as rows.
 
 import { encodeIntoSharedBuffer } from "../../../runtime/index.js";
-import { supports } from "../../../service/internal.js";
+import { followsOldRule } from "../../../service/internal.js";
 import type { Value } from "../../commands.js";
 import { decodeUtf8, isAscii } from "../../keys.js";
 import { isAppend, type Past } from "../history/change-log.js";
@@ -50,8 +49,8 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   const { compacted, deletedVersion, floor, leases } = keys;
   const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
   const timed = [...common, leases.clockMs, leases.term] as const;
-  // The lease clock came with cluster version 2, as "byteKeys" did. A restore infers the form of the keys from it.
-  if (!supports(clusterVersion, "byteKeys")) return common;
+  // A restore infers the form of the keys and rows from the length of the header.
+  if (followsOldRule(clusterVersion, "shortSnapshots")) return common;
   if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, ...leases.ttlClock.save()];
   if (compacted >= 0) return [...timed, floor, compacted];
   if (floor !== 0) return [...timed, floor];

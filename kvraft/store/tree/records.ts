@@ -1,7 +1,7 @@
 // The binary encoding of one item as a record in a page (page.ts) of the store's B+tree or history.
 //
 // A record begins with its own size and the length of its key, as two little-endian bytes each. The key follows, one
-// byte for each character, and then the fields that a `RecordFormat` writes. Snapshots of cluster version 4 hold
+// byte for each character, and then the fields that a `RecordFormat` writes. Snapshots hold
 // records, so this encoding must not change.
 
 import { BytePool, InvariantError } from "../../../runtime/index.js";

@@ -8,6 +8,7 @@
 // deleted, so that a client cannot mistake a recreated key for the one that it has read.
 
 import { chargeBytes, mustPause, utf8Length, type Steps } from "../../../runtime/index.js";
+import { followsOldRule } from "../../../service/internal.js";
 import { Refused, type Refusal, type Span } from "../../commands.js";
 import type { Int64 } from "../../etcd-commands.js";
 import { WHOLE_VALUE } from "../history/change-log.js";
@@ -18,7 +19,6 @@ import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
 import { boundsOf } from "../reads.js";
 import { MAX_VALUE_BYTES, refusalOf, type WriteContext } from "../refusals.js";
 import type { Revision } from "./revision.js";
-import { behaviourOf } from "./behaviour.js";
 
 export const NO_LEASE = 0;
 
@@ -73,7 +73,7 @@ export class ItemWrites {
     // The old text is a prefix of the new one, so the history needs only its length. A rollback needs the text itself.
     // The lease table is the one part of the store that tracks whether a transaction is open.
     const mayRollBack = this.#keys.leases.isInTransaction;
-    const isLengthEnough = !mayRollBack && behaviourOf(context).recordsAppendAsLength;
+    const isLengthEnough = !mayRollBack && !followsOldRule(context.rules, "appendsRecordWholeText");
     this.#revision.record(key, item, isLengthEnough ? value.length : WHOLE_VALUE);
     return this.#overwrite(item, joined, bytes, lease, context);
   }
@@ -81,7 +81,7 @@ export class ItemWrites {
   #create(key: string, value: StoredValue, bytes: number, lease: Int64, context: WriteContext): number {
     const version = this.#keys.deletedVersion + 1;
     // etcd counts a key's versions from 1, so its clients see `version - base`.
-    const base = behaviourOf(context).itemsHaveBase ? version - 1 : 0;
+    const base = followsOldRule(context.rules, "itemsWithoutBase") ? 0 : version - 1;
     const modified = this.#revisionOfItem(context);
     this.#keys.add({ key, value, bytes, version, base, created: modified, modified, lease });
     return version;
@@ -96,13 +96,15 @@ export class ItemWrites {
   }
 
   #revisionOfItem(context: WriteContext): number {
-    return behaviourOf(context).itemsHaveRevisions ? this.#revision.number : 0;
+    return followsOldRule(context.rules, "itemsWithoutRevisions") ? 0 : this.#revision.number;
   }
 
   delete(item: Item, context: WriteContext): void {
     const keys = this.#keys;
     this.#revision.record(item.key, item);
-    if (behaviourOf(context).keyVersionsAreUnique) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
+    if (!followsOldRule(context.rules, "keyVersionsRestart")) {
+      keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
+    }
     keys.delete(item);
   }
 
@@ -126,9 +128,9 @@ export class ItemWrites {
   #shouldDeleteLazily(count: number, context: WriteContext): boolean {
     if (count > MAX_EAGER_DELETES) return true;
 
-    const isUndoLogFull = this.#revision.undoLogLength > MAX_UNDO_ENTRIES && behaviourOf(context).limitsUndoLog;
+    if (followsOldRule(context.rules, "unboundedUndoLog")) return false;
     // A single key takes one entry of the undo log either way.
-    return isUndoLogFull && count > 1;
+    return this.#revision.undoLogLength > MAX_UNDO_ENTRIES && count > 1;
   }
 
   *#deleteOneByOne(from: string, count: number, context: WriteContext): Steps {

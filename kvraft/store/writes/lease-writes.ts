@@ -6,6 +6,7 @@
 // The command brings the id in both cases. A lease never ends by a replica's own clock: the leader logs its expiry.
 
 import { mustPause, type Steps } from "../../../runtime/index.js";
+import { followsOldRule } from "../../../service/internal.js";
 import { Refused, type Refusal } from "../../commands.js";
 import type { Int64 } from "../../etcd-commands.js";
 import { ITEM_BYTES, Surcharge, type Item } from "../items/items.js";
@@ -15,7 +16,6 @@ import { LARGE_LEASE_KEYS, type Granted } from "../leases/leases.js";
 import { heapRefusalOf, isRefusal, leaseObjectRefusalOf, type WriteContext } from "../refusals.js";
 import type { ItemWrites } from "./item-writes.js";
 import type { Revision } from "./revision.js";
-import { behaviourOf } from "./behaviour.js";
 
 /** The results of a grant and a revoke. Clients receive these numbers. */
 const GRANTED = 1;
@@ -65,7 +65,8 @@ export class LeaseWrites {
 
   /** The bytes that a grant must find room for, on top of the store's size. */
   #growthByGrant(context: WriteContext): number {
-    return behaviourOf(context).sizeIncludesLeases ? Surcharge.lease : (this.#keys.leases.size + 1) * ITEM_BYTES;
+    if (followsOldRule(context.rules, "grantCountsAllLeases")) return (this.#keys.leases.size + 1) * ITEM_BYTES;
+    return Surcharge.lease;
   }
 
   /** Puts a key with a new dedicated lease, and returns the key's new version. A refused put leaves no lease behind. */
@@ -89,9 +90,9 @@ export class LeaseWrites {
       return result;
     }
 
-    // The put has attached the key only if that changed the key's lease id.
+    // The put has attached the key only if that changed the key's lease id. Old data can have the id already.
     const hadStaleId = item?.lease === id;
-    if (hadStaleId && behaviourOf(context).repairsStaleLeaseIds) keys.attach(keys.items.get(key) as Item);
+    if (hadStaleId && !followsOldRule(context.rules, "staleLeaseIdsStay")) keys.attach(keys.items.get(key) as Item);
     return result;
   }
 
@@ -101,7 +102,7 @@ export class LeaseWrites {
     const keyCount = keys.leaseOf(id)?.keyCount;
     if (keyCount === undefined) return NO_SUCH_LEASE;
 
-    if (keyCount > LARGE_LEASE_KEYS && behaviourOf(context).revokesLazily) {
+    if (keyCount > LARGE_LEASE_KEYS && !followsOldRule(context.rules, "eagerRevocation")) {
       const removed = yield* keys.revokeLazily(id);
       this.#revision.recordLazyDelete(removed);
       return REVOKED;

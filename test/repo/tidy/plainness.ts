@@ -76,5 +76,7 @@ export function versionProblems(tree: Tree): string[] {
   const comparison = /(?:[cC]lusterVersion(?:\(\))?|versions\.cluster|context\.rules) (?:[<>]=?|[!=]==) [1-9]/g;
   return [...tree.values()]
     .filter(({ path }) => !NOT_PRODUCT.test(path))
-    .flatMap(({ path, text }) => (text.match(comparison) ?? []).map((found) => `${path}: ${found}; use supports()`));
+    .flatMap(({ path, text }) =>
+      (text.match(comparison) ?? []).map((found) => `${path}: ${found}; use SINCE or followsOldRule()`),
+    );
 }

@@ -7,15 +7,16 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
-import { buildRelease, RELEASES } from "../../../tools/launcher/index.js";
+import { buildRelease, RELEASES, type Release } from "../../../tools/launcher/index.js";
 import { ROOT } from "../../harness/documents.js";
-import { FIXTURES, writeFixture, type Image, type Kind } from "../fixture.js";
+import { FIXTURES, TRANSCRIPTS, writeFixture, type Image, type Kind } from "../fixture.js";
 import type { Library } from "../sample.js";
 import { recordBackups, recordCluster, recordHeld, recordMembers } from "./clusters.js";
 import { recordRandomLog, recordRandomMoves } from "./logs.js";
 import type { Writer } from "./old-cluster.js";
 import { recordCallbacks, recordDamagedText, recordStore } from "./programs.js";
 import { recordSharded, recordShardedBackup } from "./shards.js";
+import { recordTranscripts } from "./transcripts.js";
 
 const RECORDERS: Record<Kind, (writer: Writer, engine: EngineName) => Promise<Image[]>> = {
   "cluster-raft": (writer) => recordCluster(writer, "raft"),
@@ -38,15 +39,24 @@ const RECORDERS: Record<Kind, (writer: Writer, engine: EngineName) => Promise<Im
 
 const damagesText = process.versions.node.localeCompare("25.4", "en", { numeric: true }) >= 0;
 
+async function writerOf(release: Release): Promise<Writer> {
+  // Node's own loader keeps vitest from transforming the build.
+  const load = createRequire(join(await buildRelease(ROOT, release), "package.json"));
+  return { release, load, library: load("kvraft/server") as Library };
+}
+
 test.each(FIXTURES)("$name", async (fixture) => {
   const { release, kind, path } = fixture;
   if (existsSync(path)) return;
   expect(damagesText, 'record "damaged-text" on Node 25.4 or later, and all else on an earlier one').toBe(
     kind === "damaged-text",
   );
-  // Node's own loader keeps vitest from transforming the build.
-  const load = createRequire(join(await buildRelease(ROOT, release), "package.json"));
   // If a kind names no engine, the releases take turns.
   const engine = ENGINE_NAMES[RELEASES.indexOf(release) % ENGINE_NAMES.length]!;
-  writeFixture(fixture, await RECORDERS[kind]({ release, load, library: load("kvraft/server") as Library }, engine));
+  writeFixture(fixture, await RECORDERS[kind](await writerOf(release), engine));
+});
+
+test("the transcripts", async () => {
+  if (existsSync(TRANSCRIPTS.path)) return;
+  writeFixture(TRANSCRIPTS, await recordTranscripts(await writerOf(TRANSCRIPTS.release)));
 });

@@ -1,7 +1,7 @@
 import { decode, encode, InvariantError } from "../../../runtime/index.js";
 import { EntryKind, type OldFormat, type SessionRow } from "../../../service/internal.js";
 import type { WriteOp } from "../../commands.js";
-import { FORMAT, ChunkKind, type SnapshotHeader } from "./store-snapshot.js";
+import { FORMAT, ChunkKind, type SnapshotHeader } from "../snapshots/store-snapshot.js";
 
 /** The kinds of entries in the log of version 0.1. */
 type OldEntry =
