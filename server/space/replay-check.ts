@@ -58,6 +58,6 @@ export function replayWarning(key: string, advice: string): string {
     "from 0.3.0 to 0.5.0 seems to have damaged, so this replay may decide that and later transactions differently. " +
     "To get them back, stop, copy the data directory, open the copy with the old release on the version of Node that " +
     `wrote it, back it up, and restore that backup. ${advice}. ` +
-    "See kvraft/docs/operate/upgrades.md#transactions-that-an-upgrade-has-lost"
+    "See kvraft/docs/operate/older-data.md#transactions-that-an-upgrade-has-lost"
   );
 }

@@ -302,7 +302,7 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
 });
 
 test("damaged text: the operator finds each value with a zero byte, also if it has a TTL", async () => {
-  const [find] = /npx kvraft export .*/.exec(readText("docs/operate/older-upgrades.md"));
+  const [find] = /npx kvraft export .*/.exec(readText("docs/operate/older-data.md"));
   const [port] = await freePorts(1);
   const { run, serve, client } = terminal(`1=127.0.0.1:${port}`);
   serve(1);
