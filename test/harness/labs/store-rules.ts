@@ -9,6 +9,7 @@ import { type LabTest, Suite } from "../../../tools/labs/test.js";
 const APPENDERS = 5;
 const RESTARTS = 5;
 const READERS = 20;
+const MAX_RAFT_STATE = 1000;
 
 const suite = new Suite("3A");
 
@@ -65,8 +66,11 @@ suite.test("rule: a leader answers a read only after a majority has confirmed it
 
 suite.test("rule: a new leader answers a read only after it has committed an entry of its term (3A)", async (lab) => {
   // The delays of this network let reads arrive between an election and the leader's first commit.
-  const cluster = new KVCluster(lab, { servers: 3, unreliable: true });
+  const cluster = new KVCluster(lab, { servers: 3, unreliable: true, maxRaftState: MAX_RAFT_STATE });
   const writer = cluster.makeClerk();
+  // The servers must restart from a snapshot. Otherwise they would hold all reads anyway, until they have replayed the
+  // entry with the cluster version.
+  await writer.put("filler", "x".repeat(MAX_RAFT_STATE));
   for (let round = 0; round < RESTARTS; round++) {
     await writer.put("k", String(round));
     // After a restart, no server knows what is committed.
