@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.js";
 
 /**
- * Each of these reverts the fix of a stored plan, and names a scripted test, because a plan can drift away from its
- * bug.
+ * Each of these reverts the fix of a stored plan. Nearly all name a scripted test, because a plan can drift away from
+ * its bug.
  */
 export const regressionMutants: readonly Mutant[] = [
   {
@@ -262,5 +262,23 @@ export const regressionMutants: readonly Mutant[] = [
     bug: "the sweep charges the search for the first leader to the operations",
     edits: [["tools/sweep/coverage/budget.ts", "heartbeats - searches", "heartbeats - 0 * searches"]],
     scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-wait-for-commands",
+    bug: "the simulated operator switches a group off while it still lists that group's users",
+    edits: [["tools/sweep/fleet/steps/shards.ts", "site.commands === 0", "site.commands >= 0"]],
+    scripts: ["test/tools/sweep/false-alarms.test.ts"],
+  },
+  {
+    name: "reverted-sole-node-setting",
+    bug: "the simulated operator gives a cluster's only node a setting that needs a peer",
+    edits: [
+      [
+        "tools/sweep/fleet/steps/nodes.ts",
+        "replaceLostData === true && site.members.length > 1",
+        "replaceLostData === true",
+      ],
+    ],
+    plan: "fleet-raft-last-member-repaired-cluster-gets-new-address",
   },
 ];

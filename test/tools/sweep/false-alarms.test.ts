@@ -10,6 +10,7 @@ import { leftOver } from "../../../tools/sweep/cluster/left-over.js";
 import { SimulatedCluster } from "../../../tools/sweep/cluster/simulated-cluster.js";
 import { Upgrades } from "../../../tools/sweep/cluster/upgrades.js";
 import { Budget } from "../../../tools/sweep/coverage/budget.js";
+import { leaveGroup } from "../../../tools/sweep/fleet/steps/shards.js";
 import { Watching } from "../../../tools/sweep/workload/watching.js";
 import { SEED } from "../../harness/runner/depth.js";
 
@@ -49,6 +50,27 @@ test.each([false, true])("a server has converged only if it is not restoring a s
   const sim = { core: { servers: [0] }, cluster: { machine: () => ({ kv }) } };
   expect(Reflect.get(SimulatedCluster.prototype, "hasConverged", sim)).toBe(!isRestoring);
 });
+
+test("the operator retires a group that has left only once no command runs on it", () =>
+  simulate({ seed: SEED }, async ({ clock, random }) => {
+    const retired: string[] = [];
+    const store = { home: {}, sites: [], shardMap: {} };
+    const site = { name: "g", store, members: ["node"], commands: 1 };
+    const fleet = {
+      command: async () => {},
+      async until(_: string, problem: () => string | null) {
+        while (problem() !== null) await clock.sleep(10);
+      },
+      pool: { stop() {}, retire: (member: string) => retired.push(member) },
+    };
+
+    const left = leaveGroup.run(site, { fleet, random, involved: [] });
+    await clock.sleep(100);
+    expect(retired).toEqual([]);
+    site.commands = 0;
+    await left;
+    expect(retired).toEqual(["node"]);
+  }));
 
 describe("the leak check", () => {
   const SNAPSHOT_BYTES = 10_000;
