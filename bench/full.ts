@@ -24,7 +24,7 @@ overwrites random keys until the node has finished another snapshot.
 
   --classes 500/1/ttl,...   bytes of a key / bytes of a value / ${KINDS.join(", ")}; default: each kind of ${SIZES.join(" ")}
   --memory 512              the node's maxMemoryBytes in MiB; its heap gets half, as in a container
-  --release 0.4.0           measures this release instead
+  --release 0.13.0          measures this release instead
   --dir build/bench         where the data are, on a disk; removed afterwards
 `;
 

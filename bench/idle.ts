@@ -16,7 +16,7 @@ const SETTLE_MS = 15_000;
 
 const HELP = `npm run bench -- idle [options]
 
-  --rival 0.2.0       a release (${RIVAL_VERSIONS}), or the folder of another clone
+  --rival 0.13.0      a release (${RIVAL_VERSIONS}), or the folder of another clone
   --clients 256       each has its own connections, and has made one put
   --seconds 20        the length of each measurement
   --dir build/bench   where the data are, on a disk; removed afterwards
@@ -24,7 +24,7 @@ const HELP = `npm run bench -- idle [options]
 
 const { values: options } = parseArgs({
   options: {
-    rival: { type: "string", default: "0.2.0" },
+    rival: { type: "string", default: "0.13.0" },
     clients: { type: "string", default: "256" },
     seconds: { type: "string", default: "20" },
     dir: { type: "string", default: "build/bench" },

@@ -19,7 +19,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./cluster.js", import.meta.url)],
   },
   etcd: {
-    about: "the same loads on kvraft and on etcd, or on a release: --rival 0.3.0",
+    about: "the same loads on kvraft and on etcd, or on a release: --rival 0.13.0",
     programs: [new URL("./etcd.js", import.meta.url)],
   },
   "etcd-reads": {

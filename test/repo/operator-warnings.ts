@@ -25,6 +25,7 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     "closed for an error": REFUSED,
   },
 
+  "server/assembly/start-group.ts": { describeHandover: "The older node serves, and this one writes nothing." },
   "server/assembly/assembly.ts": {
     "maxConnections is lowered": "Connections beyond the lower limit are refused.",
     "no reply yet": ONLY_WAITS,

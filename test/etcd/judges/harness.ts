@@ -15,7 +15,7 @@ import { PROGRAM } from "../../harness/process/processes.js";
 import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
 import { gateway, type Identity } from "./gateway.js";
 import { program } from "./programs.js";
-import { RELEASE_0_5 } from "./setup.js";
+import { LATEST_RELEASE } from "./setup.js";
 
 export { Child, eventually, run, scratchDirectory } from "./children.js";
 export { program } from "./programs.js";
@@ -27,7 +27,7 @@ export interface ClusterOptions {
   readonly engine?: Engine;
   /** The number of nodes. Default: 3. */
   readonly size?: number;
-  /** Whether node 1 runs release 0.5.0, which reports etcd 3.5, as during an upgrade. */
+  /** Whether node 1 runs the latest release and reports etcd 3.5, as during an upgrade. */
   readonly isMixed?: boolean;
 }
 
@@ -66,15 +66,13 @@ export class Cluster extends LocalCluster {
   }
 
   protected async begin({ engine = "raft", isMixed = false }: ClusterOptions): Promise<this> {
-    if (isMixed) this.scripts.set(1, join(releaseDirectory(ROOT, RELEASE_0_5), "kvraft.cjs"));
-    // A new cluster does not wait for an older node that starts late, so the upgrade page advises this hold.
-    const hold = isMixed && { maxClusterVersion: RELEASE_0_5.clusterVersion };
+    if (isMixed) this.scripts.set(1, join(releaseDirectory(ROOT, LATEST_RELEASE), "kvraft.cjs"));
     for (const [i, etcdPort] of this.#etcdPorts.entries()) {
       this.configure(i + 1, {
         engine,
         etcdPort,
         electionTimeout: ELECTION_TIMEOUT,
-        ...hold,
+        ...(isMixed && i === 0 && { etcdVersion: "3.5.30" }),
         ...this.credentialsOf(i + 1),
         ...this.portSettings(),
       });
