@@ -281,4 +281,16 @@ export const regressionMutants: readonly Mutant[] = [
     ],
     plan: "fleet-raft-last-member-repaired-cluster-gets-new-address",
   },
+  {
+    name: "reverted-successor-of-sole-member",
+    bug: "the simulated operator repeats a command only at the sole member that has left",
+    edits: [
+      [
+        "tools/sweep/fleet/fleet.ts",
+        "if (!haveAllExited) return",
+        "if (!haveAllExited || site.members.length >= 0) return",
+      ],
+    ],
+    plan: "fleet-raft-repeat-outlives-sole-member",
+  },
 ];
