@@ -8,7 +8,7 @@
 // The leader may answer a write before this replica has applied it. The write then waits briefly for the replica, so
 // that the serializable reads after it rarely have to wait.
 
-import { Internal, KvraftError, poll, Shares, TimeoutError, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { KvraftError, poll, Shares, TimeoutError, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
   branchesOf,
   EtcdTxnResultAt,
@@ -102,7 +102,7 @@ export class Replica {
     this.store = options.server.store;
     this.runtime = options.runtime;
     this.#reads = new SlicedReads(this);
-    this.server[Internal.onApplied] = () => {
+    this.server.onApplied = () => {
       this.onApplied?.();
       this.#wake();
     };
@@ -311,7 +311,7 @@ export class Replica {
   /** Fails the waiting reads. The caller closes the client. */
   close(): void {
     this.#isClosed = true;
-    this.server[Internal.onApplied] = undefined;
+    this.server.onApplied = undefined;
     if (this.#timer !== undefined) this.runtime.clock.clearTimeout(this.#timer);
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
   }

@@ -191,7 +191,7 @@ export class KvClient implements AsyncDisposable {
       ask: (method, args, timeoutMs) => admin.callAny(method, args, new Deadline(clock, timeoutMs)),
       // A call without a timeout begins here. It waits for a connection, and continues on the clock that ignores
       // pauses.
-      [Internal.reach]: () => {
+      reach: () => {
         const deadline = admin.ownDeadline();
         return this.#reachability.ready(deadline).then(() => this.#makeUsers(deadline.clock, keyring));
       },

@@ -4,14 +4,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import {
-  CALL_OPTIONS,
-  checkOptions,
-  Internal,
-  InvalidArgumentError,
-  KvraftError,
-  type CallOptions,
-} from "../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { Loading } from "./protocol/loading.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
@@ -218,17 +211,17 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal How far an embedded store has loaded its data, or null if it is not loading. */
-  get [Internal.loading](): Loading | null {
+  get loading(): Loading | null {
     return this.#parts.files.loading;
   }
 
   /** @internal Whether the node has yet to write the snapshot that follows the replay of a long log. */
-  get [Internal.owesSnapshot](): boolean {
+  get owesSnapshot(): boolean {
     return this.#parts.files.owesSnapshot;
   }
 
   /** @internal Repairs damaged files, and compacts the data for a quick next start. Only `openStore` calls it. */
-  async [Internal.prepareToClose](limits: CallOptions): Promise<void> {
+  async prepareToClose(limits: CallOptions): Promise<void> {
     const { files, goneFiles, runtime } = this.#parts;
     const endMs = runtime.clock.now() + (limits.timeoutMs ?? Infinity);
     await goneFiles.repairAtClose(limits);
@@ -236,12 +229,12 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal */
-  get [Internal.config](): ResolvedNode {
+  get config(): ResolvedNode {
     return this.#parts.config;
   }
 
   /** @internal */
-  get [Internal.files](): Assembly["files"] {
+  get files(): Assembly["files"] {
     return this.#parts.files;
   }
 

@@ -188,12 +188,12 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
    * @internal True if the server is loading this snapshot from its own storage as it starts. False if, for example, the
    * leader sent it. In the first case, a state machine may put off some of its decoding, to start sooner.
    */
-  [Internal.isOwnSnapshot] = false;
+  isOwnSnapshot = false;
   /**
    * @internal Whether this iterator lends out views of its own buffers, instead of copies. A state machine that changes
    * no chunk may turn this on.
    */
-  [Internal.lendsChunks] = false;
+  lendsChunks = false;
 
   constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
   /** @internal The reader must have buffered the snapshot's first bytes. */
@@ -214,25 +214,25 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
    * check. The caller takes it from the runtime, which offers it under the same symbol as this method.
    */
   [Internal.guardHeap](makeCheck: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
-    this.#checkHeap = makeCheck?.(() => this[Internal.progress], logBytes);
+    this.#checkHeap = makeCheck?.(() => this.progress, logBytes);
   }
 
   /** @internal The part of the snapshot that has been read, from 0 to 1. */
-  get [Internal.progress](): number {
+  get progress(): number {
     return 1 - this.#reader.left / this.#reader.length;
   }
 
   /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */
-  get [Internal.isBuffered](): boolean {
+  get isBuffered(): boolean {
     return this.#reader.isBuffered;
   }
 
   /** @internal Reads the next chunk into memory, or with `isAll` all remaining ones. */
-  async [Internal.prefetch](isAll = false): Promise<void> {
+  async prefetch(isAll = false): Promise<void> {
     // An old snapshot is a single chunk, so its next chunk is all of it.
     const wantsAll = isAll || this.isOld;
     await this.#reader.buffer(wantsAll ? Infinity : LENGTH_BYTES);
-    if (this[Internal.isBuffered]) return;
+    if (this.isBuffered) return;
 
     // The read above has brought in the next chunk's length. Now read the chunk itself.
     const chunkLength = decodeLength(this.#reader.peek(LENGTH_BYTES));
@@ -244,10 +244,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
    * some are still on disk, or if reading them all at once would block the event loop.
    */
   get areMany(): boolean {
-    return (
-      !this[Internal.isBuffered] ||
-      (this.#runtime?.atTurnEnd !== undefined && this.#reader.length > SMALL_SNAPSHOT_BYTES)
-    );
+    return !this.isBuffered || (this.#runtime?.atTurnEnd !== undefined && this.#reader.length > SMALL_SNAPSHOT_BYTES);
   }
 
   next(): IteratorResult<Uint8Array, undefined> {
@@ -262,7 +259,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     }
 
     const size = decodeLength(reader.take(LENGTH_BYTES));
-    if (size !== END) return { done: false, value: reader.take(size, this[Internal.lendsChunks]) };
+    if (size !== END) return { done: false, value: reader.take(size, this.lendsChunks) };
 
     this.#isDone = true;
     if (reader.left > 0) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
@@ -283,15 +280,15 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   [Symbol.asyncIterator](): AsyncIterator<Uint8Array, undefined> {
     return {
       next: async () => {
-        await this[Internal.pauseIfLong]();
-        if (!this[Internal.isBuffered]) await this[Internal.prefetch]();
+        await this.pauseIfLong();
+        if (!this.isBuffered) await this.prefetch();
         return this.next();
       },
     };
   }
 
   /** @internal Yields to the event loop if the restore has used up its time slice. */
-  async [Internal.pauseIfLong](): Promise<void> {
+  async pauseIfLong(): Promise<void> {
     this.#checkHeap?.();
     const { atTurnEnd, clock } = this.#runtime ?? {};
     if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;

@@ -4,7 +4,7 @@
 // 2. `sessionChunkCount` chunks of client sessions;
 // 3. the state machine's chunks.
 
-import { decode, Internal } from "../runtime/index.js";
+import { decode } from "../runtime/index.js";
 import { splitClusterTag } from "./entries.js";
 import type { SnapshotChunks } from "./snapshot-chunks.js";
 import type { WrittenLimits } from "./state-machine.js";
@@ -22,7 +22,7 @@ export type HeaderFields = readonly [
  * which is returned alone.
  */
 export async function takeHeaderAndSessions(chunks: SnapshotChunks): Promise<Uint8Array[]> {
-  const take = (): Promise<Uint8Array> => chunks[Internal.prefetch]().then(() => chunks.take());
+  const take = (): Promise<Uint8Array> => chunks.prefetch().then(() => chunks.take());
   const header = await take();
   if (chunks.isOld) return [header];
 

@@ -42,13 +42,13 @@ export interface ClusterView {
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
-  /** @internal Like `reachedVersion`, but 1 unless every group at that version includes all of `members`. */
-  readonly [Internal.versionReachedWith]?: (members: MemberList) => number;
+  /** Like `reachedVersion`, but 1 unless every group at that version includes all of `members`. */
+  readonly versionReachedWith?: (members: MemberList) => number;
   /**
-   * @internal Whether another group has a member that is not in `polled`. Such a member might run an older release, and
+   * Whether another group has a member that is not in `polled`. Such a member might run an older release, and
    * the poll would not have shown that.
    */
-  readonly [Internal.hasUnpolledMembers]?: (polled: MemberList) => Promise<boolean>;
+  readonly hasUnpolledMembers?: (polled: MemberList) => Promise<boolean>;
 }
 
 /**

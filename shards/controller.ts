@@ -1,15 +1,7 @@
 // The administrative API of a sharded store. It stores configurations in the shard map (map.ts), and runs a mover
 // (mover/mover.ts), which brings each shard to the group that the newest configuration names.
 
-import {
-  CALL_OPTIONS,
-  checkOptions,
-  integer,
-  Internal,
-  InvalidArgumentError,
-  KvraftError,
-  poll,
-} from "../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, integer, InvalidArgumentError, KvraftError, poll } from "../runtime/index.js";
 import { within, type CallOptions } from "../runtime/index.js";
 import { randomToken } from "../service/internal.js";
 import { checkConfig, checkGroup, type ShardConfig, type ShardGroup } from "./config.js";
@@ -156,14 +148,13 @@ export class ShardController {
   async run(options: Omit<MoveOptions, "timeoutMs"> = {}): Promise<void> {
     checkOptions("run", options, ["signal", "onEvent"]);
     const { signal, onEvent } = options;
-    await this[Internal.runMover]({ signal, onEvent });
+    await this.runMover({ signal, onEvent });
   }
 
   /**
-   * @internal Like `run`, but also takes `onState`. A kvraft server process calls this for its built-in mover. The key
-   * is a symbol to keep the method out of the public API.
+   * @internal Like `run`, but also takes `onState`. A kvraft server process calls this for its built-in mover.
    */
-  async [Internal.runMover]({ signal, onEvent, onState }: MoverOptions): Promise<void> {
+  async runMover({ signal, onEvent, onState }: MoverOptions): Promise<void> {
     await new Mover({ ...this.#options, signal, onEvent, onState }).run().catch((error: unknown) => {
       if (signal?.aborted !== true || !(error instanceof KvraftError)) throw error;
     });

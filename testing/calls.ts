@@ -6,7 +6,7 @@
 
 import { DEFAULT_TTL_MS, type Changes, type ClerkFacade, type HeldLock, type Lock } from "../kvraft/internal.js";
 import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
-import { hashString, Internal, rejectAtCaller, type KvraftError } from "../runtime/index.js";
+import { hashString, rejectAtCaller, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 
 /** Maximum number of TTLs, and of timeouts, to remember. A program that computes them could have any number. */
@@ -68,7 +68,7 @@ export class CallObserver {
    * outcome ("info" means unknown), and ignores all calls after its first.
    */
   beginRequest(side: "sent" | "served", request: string): (type: "ok" | "fail" | "info", outcome: string) => void {
-    const callId = this.#context.recorder?.[Internal.request](this.#actor, side, request);
+    const callId = this.#context.recorder?.request(this.#actor, side, request);
     if (callId === undefined) return () => {};
     this.#inFlight.set(callId, request);
     return (type, outcome) => this.#recordEnd(callId, type, outcome);
@@ -128,7 +128,7 @@ export class CallObserver {
       if (item.done === true) {
         this.#recordEnd(callId, "ok", "");
       } else if (this.#watches.has(callId)) {
-        this.#context.recorder?.[Internal.callYields](callId, describeChanges(item.value));
+        this.#context.recorder?.callYields(callId, describeChanges(item.value));
       }
     };
     const onError = (error: Partial<KvraftError> | undefined): void =>
@@ -226,7 +226,7 @@ export class CallObserver {
 
   #recordEnd(callId: number, type: "ok" | "fail" | "info", text: string): void {
     const wasOpen = this.#inFlight.delete(callId) || this.#watches.delete(callId);
-    if (wasOpen) this.#context.recorder?.[Internal.callEnds](callId, type, text);
+    if (wasOpen) this.#context.recorder?.callEnds(callId, type, text);
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { format, stripVTControlCharacters } from "node:util";
 
-import { getOrMake, Internal } from "../runtime/index.js";
+import { getOrMake } from "../runtime/index.js";
 import type { RunRecorder } from "../sim/internal.js";
 import type { Member } from "./machines.js";
 
@@ -27,7 +27,7 @@ export class Output {
     this.#unfinished.set(member, lines.pop() as string);
     const last = getOrMake(this.lastLines, member, () => []);
     for (const line of lines) {
-      this.#recorder[Internal.output](member.actor, line);
+      this.#recorder.output(member.actor, line);
       if (last.push(line) > LAST_LINES) last.shift();
     }
   }

@@ -2,7 +2,7 @@
 // output, signals, exits and restarts, and `ServiceHandle` is the object that the test gets. Each start of the program
 // is a `Boot` (services/boot.ts).
 
-import { CALL_OPTIONS, checkOptions, Internal, KvraftError, mustBe, poll } from "../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, KvraftError, mustBe, poll } from "../runtime/index.js";
 import type { CallOptions, Clock } from "../runtime/index.js";
 import { HARMLESS_SIGNALS, SIGNALS, type Process, type RunRecorder } from "../sim/internal.js";
 import type { SimulatedService } from "./contract.js";
@@ -133,7 +133,7 @@ export class Service implements ProgramMain {
   }
 
   #record(event: "signal" | "exit", text: string): void {
-    this.#context.recorder?.[Internal.programEvent](this.#program().actor, event, text);
+    this.#context.recorder?.programEvent(this.#program().actor, event, text);
   }
 
   #print(text: string): void {

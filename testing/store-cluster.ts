@@ -9,7 +9,7 @@
 
 import { ClerkFacade, KV_SERVICE, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, listOf } from "../runtime/index.js";
+import { checkIsOptions, forkRandom, integer, InvalidArgumentError, listOf } from "../runtime/index.js";
 import { mustBe, nonEmpty, oneOf, positive, optionalFields, timeOfDay, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Clock, Random, Runtime, Sockets } from "../runtime/index.js";
 import { actorOf, clientActor, clientName, exitError, runningScopes, socketsOf } from "../sim/internal.js";
@@ -346,7 +346,7 @@ export class StoreCluster implements SimulatedCluster {
         // `chaos` aims some faults at the first reads after each start, which `earlyReads` counts.
         program.earlyReads = 0;
         this.#bootsByClock.set(process.clock, { program, sockets: process.sockets });
-        if (program.isService) recorder?.[Internal.programEvent](member.actor, "start", "starts");
+        if (program.isService) recorder?.programEvent(member.actor, "start", "starts");
         main.run(process);
       },
       onExit: (code) => main.onExit(code),

@@ -3,7 +3,6 @@
 //
 // The page draws each write as an arrow, with the readable text of its first 1,000 bytes.
 
-import { Internal } from "../runtime/index.js";
 import type { RunRecorder } from "../sim/internal.js";
 import type { Tap } from "./network/index.js";
 
@@ -29,7 +28,7 @@ export class TcpRecorder implements Tap {
   written(bytes: Buffer, isHttp: boolean): void {
     this.#writtenBytes += bytes.length;
     if (isHttp || bytes.length === 0) return;
-    const message = this.#recorder[Internal.tcpMessage](this.#from, this.#to, readableText(bytes));
+    const message = this.#recorder.tcpMessage(this.#from, this.#to, readableText(bytes));
     this.#ends.set(message, this.#writtenBytes);
   }
 

@@ -5,7 +5,7 @@
 // the backlog holds a gap (an entry with only the range of those revisions) instead. A gap, or a revision that is too
 // large to collect, makes the watches fall behind, so that they read the history or end as compacted.
 
-import { chargeBytes, Internal, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
+import { chargeBytes, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {
   Dispatcher,
   heapBytesOf,
@@ -126,7 +126,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     this.subscribe(/* range */ subscriber, subscriber);
     this.#subscribers.add(subscriber);
     this.#seenRevision = this.#store.revision;
-    this.#store[Internal.hooks].listener = this;
+    this.#store.hooks.listener = this;
   }
 
   /** Removes a subscriber, if it is subscribed. */
@@ -134,12 +134,12 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     if (!this.#subscribers.delete(subscriber)) return;
     this.unsubscribe(/* range */ subscriber, subscriber);
     // A listener takes all writes off their fast path.
-    if (this.#subscribers.size === 0) this.#store[Internal.hooks].listener = undefined;
+    if (this.#subscribers.size === 0) this.#store.hooks.listener = undefined;
   }
 
   /** Stops listening and drops the backlog. */
   close(): void {
-    if (this.#store[Internal.hooks].listener === this) this.#store[Internal.hooks].listener = undefined;
+    if (this.#store.hooks.listener === this) this.#store.hooks.listener = undefined;
     this.#subscribers.clear();
     for (const pending of this.backlog) this.#changeMemory(pending, -pending.bytes);
   }

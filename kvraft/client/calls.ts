@@ -1,7 +1,7 @@
 // The helpers with which the parts of the clerk send requests through the service client (service/client/client.ts).
 // They send a request, build its options, and turn its result into a value or an error.
 
-import { Internal, type CallOptions, type Clock } from "../../runtime/index.js";
+import { type CallOptions, type Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
 import { isRefusal, LOCKS, OpAt } from "../commands.js";
 import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
@@ -23,7 +23,7 @@ export function submit<const Op extends WriteOp>(
 ): Promise<ResultOf<Op> | Refusal> {
   const steps = keyedStepsOf(op);
   for (const step of steps) refuseQueueWrite(options.name, step);
-  SelfConflicts.noteWrites(client[Internal.pool], steps, /* isCommit: */ options.claim !== undefined);
+  SelfConflicts.noteWrites(client.pool, steps, /* isCommit: */ options.claim !== undefined);
   return client.submit(op, options) as Promise<ResultOf<Op> | Refusal>;
 }
 

@@ -1,11 +1,4 @@
-import {
-  CALL_OPTIONS,
-  checkOptions,
-  closeWithin,
-  ignoreExpected,
-  Internal,
-  type CallOptions,
-} from "../../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, closeWithin, ignoreExpected, type CallOptions } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   Client,
@@ -106,9 +99,9 @@ export class Clerks implements AsyncDisposable {
 
   #giveUp(): void {
     this.#hasGivenUp = true;
-    for (const { plain } of this.#openClerks) plain.client[Internal.giveUp]();
+    for (const { plain } of this.#openClerks) plain.client.giveUp();
     this.#streamClient.close().catch(ignoreExpected);
-    this.#streamClient[Internal.giveUp]();
+    this.#streamClient.giveUp();
   }
 
   /** Calls `close()`, but waits at most one second. The servers eventually evict a session that was not ended. */

@@ -3,7 +3,7 @@
 // They declare those operations as the interfaces `LockStore` and `LeaseStore`, and know nothing else of the Clerk.
 // This file implements both on one Clerk's parts.
 
-import { Internal, type CallOptions, type Runtime } from "../../runtime/index.js";
+import { type CallOptions, type Runtime } from "../../runtime/index.js";
 import type { InternalCallOptions } from "../../service/internal.js";
 import { OpKind, QueryKind } from "../commands.js";
 import type { Entry } from "../entry.js";
@@ -35,7 +35,7 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches }: ClerkPa
     clock: runtime.clock,
     leases,
     newLease: () => (leases.areKeptByStore === undefined ? newLeaseId(runtime) : newLocalLeaseId(runtime)),
-    describeStall: (key, timeoutMs) => client[Internal.describeStall](key, timeoutMs),
+    describeStall: (key, timeoutMs) => client.describeStall(key, timeoutMs),
     grant: async (lease, ttlMs, options, route) => {
       const result = await submit(client, [OpKind.grant, lease, ttlMs], leaseCall(options, route));
       // This throws if the store has refused the grant.

@@ -8,7 +8,7 @@
 // A shortcut must still be traced, and get the default timeout. So it passes through the tracer and the interceptors
 // under the name of a similar public method, and gives them a result with that method's fields.
 
-import { Internal, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { withDeadline, type CallOptions } from "../../runtime/index.js";
 import type { Entry } from "../entry.js";
 import { CALLS, type Method } from "./call-table.js";
 import type { Clerk } from "./contract.js";
@@ -64,7 +64,7 @@ export function awaitEntry(
   const limits = { ...options, timeoutMs: options.timeoutMs ?? facade.defaultTimeoutMs };
   // The error of a timeout includes the servers' last replies, to help with the diagnosis.
   return withDeadline(runtime.clock, "entry", limits, read, (makeError) =>
-    makeError(/* maybeApplied: */ false, client[Internal.lastReplies]()),
+    makeError(/* maybeApplied: */ false, client.lastReplies()),
   );
 }
 

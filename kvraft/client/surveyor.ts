@@ -2,7 +2,7 @@
 // lease. It serves the command line's `usage` and `leases`, whose names it uses in error messages. It visits the shards
 // one after another.
 
-import { Internal, type CallOptions } from "../../runtime/index.js";
+import { type CallOptions } from "../../runtime/index.js";
 import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { FIRST_EMPTY_LEASE, FIRST_KEY, type SharedLeaseRow, type SizeRow, type SurveyPage } from "../survey.js";
@@ -70,6 +70,6 @@ export class Surveyor {
    * only with its first call.
    */
   *#shards(): Generator<number> {
-    for (let shard = 0; shard < (this.#client[Internal.router]?.shardCount ?? 1); shard++) yield shard;
+    for (let shard = 0; shard < (this.#client.router?.shardCount ?? 1); shard++) yield shard;
   }
 }

@@ -10,7 +10,6 @@
 //
 // Like a `Guard`, each check here returns the reason for a denial, or null if the caller is allowed.
 
-import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
 import { stepsIn, usesLease } from "../command-table.js";
@@ -44,7 +43,7 @@ export interface KvGuard extends Guard<WriteOp, Query> {
    */
   operator?(caller: Caller): string | null;
   /** @internal The users that may write. The leader ends the empty leases of all others (orphan-leases.ts). */
-  readonly [Internal.writers]?: Writers;
+  readonly writers?: Writers;
 }
 
 /** The denial does not name the key, which the caller may have no right to see. */

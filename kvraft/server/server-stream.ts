@@ -10,7 +10,6 @@
 //
 // stream-hub.ts owns the streams, and decides when each may work and reply.
 
-import { Internal } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";
 import type { Subscriber } from "../store/watches/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -305,7 +304,7 @@ export class StreamWatch implements Subscription, Subscriber {
   #becomeSynced(): void {
     const { store } = this.#stream.host;
     store.fanout.add(this);
-    const { recall } = store[Internal.hooks];
+    const { recall } = store.hooks;
     this.#stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
   }
 

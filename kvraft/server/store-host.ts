@@ -11,7 +11,7 @@
 // - If `answer` returns a promise, the other queries get their reply at once. The client then sends the unanswered
 //   query again as a long poll. So a read that waits for its key's overdue expiry does not delay reads of other keys.
 
-import { Internal, TimeSlicer, turnsOf, type TimerHandle } from "../../runtime/index.js";
+import { TimeSlicer, turnsOf, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { ASK_AGAIN, type Host, type Permit } from "../../service/internal.js";
 import { hasSmallResult, setsTtl } from "../command-table.js";
@@ -108,13 +108,13 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
     // Streams must not read a half-applied entry, and miss changes if a snapshot replaces the state.
     streams.replica = context.replica;
-    store[Internal.hooks].onRestore = () => streams.reset();
+    store.hooks.onRestore = () => streams.reset();
 
     // The store has no timers, so it asks its host to run the work that it has put off.
     const deferWork = (): void => this.#slicer.defer(this.#work);
     store.fanout.onBacklog = deferWork;
-    store[Internal.hooks].onWork = deferWork;
-    store[Internal.hooks].onSavedHistory = () => this.#decodeHistoryIn(DECODE_DELAY_MS);
+    store.hooks.onWork = deferWork;
+    store.hooks.onSavedHistory = () => this.#decodeHistoryIn(DECODE_DELAY_MS);
   }
 
   get expiryLagMs(): number {
@@ -202,13 +202,13 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #completePage(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
     if (isCompacted(page)) return page;
     const ordered = withOrder(page, query);
-    const { recall } = this.store[Internal.hooks];
+    const { recall } = this.store.hooks;
     return recall === undefined ? ordered : withRecall(ordered, recall);
   }
 
   /** Answers a probe (see `isProbe`), or the long poll that a watch of 0.13.0 sends after a restore. */
   #changes(query: ChangesQuery): QueryResult | Promise<QueryResult> {
-    const { recall } = this.store[Internal.hooks];
+    const { recall } = this.store.hooks;
     const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.context.clock);
     if (recalled !== undefined) return recalled;
 

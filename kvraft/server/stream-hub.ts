@@ -13,7 +13,6 @@ import {
   fitsReserve,
   forkRandom,
   integer,
-  Internal,
   MICROTASK,
   Queue,
   Shares,
@@ -261,7 +260,7 @@ export class StreamHub implements StreamHost {
 
   /** Ends a watch that may have got wrong data from a diverged replica (recalls.ts). */
   #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
-    const { recall } = this.store[Internal.hooks];
+    const { recall } = this.store.hooks;
     if (recall === undefined) return;
     const event = recallEventFor(recall, watch.id, from, isResumed);
     if (event !== undefined) stream.end(watch, event);

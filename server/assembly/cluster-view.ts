@@ -11,7 +11,6 @@
 //   less: the support of a majority.
 
 import type { Member, MemberList } from "../../consensus/index.js";
-import { Internal } from "../../runtime/index.js";
 import type { ClusterView } from "../../service/internal.js";
 import type { Group } from "../group/group.js";
 import { committedViews } from "../monitoring/group-views.js";
@@ -35,8 +34,8 @@ export function clusterViewOf(
     // added.
     isNew: () => groups.size > 0 && [...groups.values()].every(isUnused),
     reachedVersion: () => highestVersionOf([...groups.values()]),
-    [Internal.versionReachedWith]: ({ members }) => versionReachedWith([...groups.values()], members),
-    [Internal.hasUnpolledMembers]: async (polled) => {
+    versionReachedWith: ({ members }) => versionReachedWith([...groups.values()], members),
+    hasUnpolledMembers: async (polled) => {
       // Until the members first change, all groups have the same ones.
       if ([...groups.values()].every(({ raft }) => raft.members().latest.generation === 0)) return false;
 

@@ -160,9 +160,9 @@ const NO_HISTORY: Retention = {
 /** Replays a key/value group into memory. @throws BackupFileError, HeapTooSmallError */
 export async function replayStore(group: BackupGroup, retention = NO_HISTORY): Promise<LoadedStore> {
   const store = new GroupStore(/* savedHistoryBytes */ 0);
-  store[Internal.hooks].retention = retention;
+  store.hooks.retention = retention;
   let damagedKey: string | undefined;
-  store[Internal.hooks].onDamagedCopy = (key) => void (damagedKey ??= key);
+  store.hooks.onDamagedCopy = (key) => void (damagedKey ??= key);
 
   // With `oldFormat`, the replay also reads the entries and snapshots of data format 1.
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));

@@ -2,15 +2,7 @@
 // in the client, and the nodes get only its public key, the verifier. store-users.ts repeats a change in the other
 // clusters of a sharded store.
 
-import {
-  checkOptions,
-  integer,
-  Internal,
-  InvalidArgumentError,
-  KvraftError,
-  poll,
-  type Runtime,
-} from "../../runtime/index.js";
+import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
 import { MIN_SERVING_VERSION, VersionError, versionTooLow } from "../../service/internal.js";
 import { DEFAULT_USER, parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -78,7 +70,7 @@ interface Cluster {
    * @internal Waits for a connection, and returns a second `ClusterUsers` for the same cluster. Its timeouts do not
    * count the time during which this process is paused, for example by a blocked event loop.
    */
-  readonly [Internal.reach]?: () => Promise<ClusterUsers>;
+  readonly reach?: () => Promise<ClusterUsers>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
   /** Returns a new client of one of this cluster's key/value groups. Without it, changes reach this cluster only. */
@@ -117,7 +109,7 @@ export class ClusterUsers {
     checkOptions(call, options, ["timeoutMs"]);
     const timeoutMs = givenTimeout(options.timeoutMs);
     if (timeoutMs !== undefined) return [this, timeoutMs];
-    return [(await this.#cluster[Internal.reach]?.()) ?? this, DEFAULT_TIMEOUT_MS];
+    return [(await this.#cluster.reach?.()) ?? this, DEFAULT_TIMEOUT_MS];
   }
 
   /** Lists the users, sorted by name. */

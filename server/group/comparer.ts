@@ -12,7 +12,7 @@
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { callPeer, makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { ignoreExpected, Internal, InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
+import { ignoreExpected, InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { ReplicatedService } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -99,7 +99,7 @@ export class Comparer {
   constructor(options: ComparerOptions) {
     this.#options = options;
     this.#log = options.replica.raft;
-    options.replica.state[Internal.onCompare] = (index, isUrgent) => this.#onEntry(index, isUrgent);
+    options.replica.state.onCompare = (index, isUrgent) => this.#onEntry(index, isUrgent);
     this.service = makeService(REPLICA_SERVICE, {
       Compare: async (args) => {
         const [isUrgent = true] = Array.isArray(args) ? (args as unknown[]) : [];

@@ -4,7 +4,7 @@
 // A node that is short of disk space, or has no etcd port, puts at most 16 MiB of history into its snapshots.
 
 import type { KVReplica, Retention } from "../../kvraft/internal.js";
-import { Internal, type Clock } from "../../runtime/index.js";
+import { type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { historyBudgetOf } from "../config/state-limits.js";
@@ -43,7 +43,7 @@ function evictionWarning(group: string, clock: Clock, logger: Logger): Retention
 /** Returns how many bytes of history the next snapshot may hold: all, the part within the cluster's limit, or none. */
 export function savedHistoryBytes(server: KVReplica, space: GroupSpaceGate): number {
   const { historyBytes, limits } = server.status();
-  const isLasting = server.store[Internal.hooks].retention?.lastsUntilCompacted === true;
+  const isLasting = server.store.hooks.retention?.lastsUntilCompacted === true;
   if (space.hasRoomForHistory(historyBytes)) return Infinity;
   const limited = limits.historyBytes ?? 0;
   return isLasting && space.hasRoomForHistory(Math.min(historyBytes, limited)) ? limited : 0;

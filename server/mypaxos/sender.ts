@@ -1,7 +1,7 @@
 // The send buffer of a `PaxosClient` (client.ts), which has one for each group.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { type Clock, type TimerHandle } from "../../runtime/index.js";
 import { Client, type Call, type ClientOptions } from "../../service/internal.js";
 import type { Command } from "./callback.js";
 
@@ -34,7 +34,7 @@ export class GroupSender extends Client<Command, unknown> {
 
   /** Replaces the list of nodes, which are tried in order. */
   set servers(ends: readonly ClientEnd[]) {
-    this[Internal.pool].servers = ends;
+    this.pool.servers = ends;
   }
 
   set bufferSize(size: number) {
@@ -57,7 +57,7 @@ export class GroupSender extends Client<Command, unknown> {
   /** Fails every pending call. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     this.flush();
-    this[Internal.pool].abort(errorOf);
+    this.pool.abort(errorOf);
   }
 
   /** Sends the buffered items. */

@@ -2,7 +2,7 @@
 // the shard groups. Beside it, three tasks keep the groups' addresses (address-keeper.ts) and users (user-keeper.ts) up
 // to date, and freeze a group that returns after an operator has given it up as lost (abandoned it).
 
-import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { MoveEvent, ShardMapState } from "../../shards/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
@@ -114,8 +114,7 @@ export class NodeMover {
 
     // Run the mover and the other two keepers. If one fails, all stop, and start again later.
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
-    // The controller's method that runs the mover has a symbol as its key, which keeps it out of the public API.
-    const moving = routes().controller()[Internal.runMover]({ signal, onEvent, onState });
+    const moving = routes().controller().runMover({ signal, onEvent, onState });
     Promise.all([moving, addressKeeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
       if (signal.aborted) return;
       // A damaged map must not stop the node, which may also serve shards.

@@ -5,7 +5,7 @@
 import { maxBytesOf, type KVReplica } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
 import { roundOf } from "../../paxos/internal.js";
-import { ignoreExpected, Internal, poll, type DiskLock } from "../../runtime/index.js";
+import { ignoreExpected, poll, type DiskLock } from "../../runtime/index.js";
 import { HANDLERS, MIN_SERVING_VERSION } from "../../service/internal.js";
 import { socketAddressesIn } from "../../storage/index.js";
 import { listen } from "../../transport/index.js";
@@ -70,7 +70,7 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     try {
       await node.start({ hasPort: false });
       undo.push(() => node.close());
-      currentProgress = () => node[Internal.loading] ?? { step: "log", fraction: 1 };
+      currentProgress = () => node.loading ?? { step: "log", fraction: 1 };
       await catchUp(sharing, node.groupOf(DEFAULT_GROUP), ledger, signal);
     } finally {
       await stopReporting();
@@ -86,7 +86,7 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     undo.push(() => presence.withdraw());
     const serve = ({ socket, secret }: Announcement): Promise<() => Promise<void>> =>
       serveGuests(sharing, group, services, { address: addresses.prefix + socket, secret });
-    await presence.start({ owner, files: node[Internal.files], serve }, signal);
+    await presence.start({ owner, files: node.files, serve }, signal);
 
     return {
       owner,
@@ -95,7 +95,7 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
       readLocally: new LocalReads(group, runtime, /* isOpen */ () => true).answer,
       ended,
       // The guests are still served while the snapshot is written.
-      close: (limits = {}) => node[Internal.prepareToClose](limits).then(() => unwind(undo)),
+      close: (limits = {}) => node.prepareToClose(limits).then(() => unwind(undo)),
     };
   } catch (error) {
     await unwind(undo);
@@ -132,7 +132,7 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
 async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, signal: AbortSignal): Promise<void> {
   const { directory, runtime, isCommand } = sharing;
   const server = group.kv as KVReplica;
-  server[Internal.recordRenewals](ledger);
+  server.recordRenewals(ledger);
   // A `kvraft` command owns the store only briefly, so it must not replace the application's size limits with its own.
   if (isCommand) keepLimits(server);
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);
@@ -202,7 +202,7 @@ function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => vo
       HandOver: () => {
         // Wait for running backups, which cannot go on with another owner. If this node has replayed a long log, also
         // wait for the snapshot that replaces it, or the next owner would repeat that replay.
-        const isDone = (): boolean => node.backups.size === 0 && !node[Internal.owesSnapshot];
+        const isDone = (): boolean => node.backups.size === 0 && !node.owesSnapshot;
         void poll(runtime.clock, { intervalMs: BACKUP_POLL_MS }, isDone).then(resign);
         return { isDeferred: !isDone() };
       },

@@ -3,7 +3,7 @@
 // decided differently now. Only the release that wrote the log can still recover those writes, and a snapshot would
 // delete the log. It also tells how far the replay has come.
 
-import { Internal, visibleJson } from "../../runtime/index.js";
+import { visibleJson } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
 import type { Loading } from "../protocol/loading.js";
 
@@ -24,7 +24,7 @@ export class ReplayCheck {
     this.#startIndex = raft.status().lastIncludedIndex;
     this.#endIndex = raft.status().lastIndex;
     if (kv === null) return;
-    const hooks = kv.store[Internal.hooks];
+    const hooks = kv.store.hooks;
     hooks.onDamagedCopy = (key) => {
       hooks.onDamagedCopy = undefined;
       if (kv.lastApplied >= this.#endIndex) return;
@@ -38,7 +38,7 @@ export class ReplayCheck {
   get loading(): Loading | null {
     const { failure, raft, service } = this.#group;
     if (failure !== null) return null;
-    if (service.isRestoring) return { step: "snapshot", fraction: service[Internal.progress].restored };
+    if (service.isRestoring) return { step: "snapshot", fraction: service.progress.restored };
     const { appliedIndex, lastIndex } = raft.status();
     const endIndex = Math.min(this.#endIndex, lastIndex);
     if (appliedIndex >= endIndex) return null;

@@ -11,7 +11,7 @@
 // A snapshot is normally throttled, so that it leaves time for requests. A plan may "hurry", which lifts the throttle.
 
 import { remainingOptionsOf, type KVReplica } from "../../kvraft/internal.js";
-import { ignoreExpected, Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
+import { ignoreExpected, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
 import { liveBytesOf, stateBytesOf, type GroupSpace } from "./group-space.js";
@@ -187,7 +187,7 @@ export class SnapshotPlanner {
     // from every number, so the first poll counts as progress.
     let last = { work: NaN, atMs: 0 };
     const isOver = (): boolean => {
-      const work = files.replay.loading?.fraction ?? kv[Internal.progress].savedBytes;
+      const work = files.replay.loading?.fraction ?? kv.progress.savedBytes;
       if (work !== last.work) last = { work, atMs: clock.now() };
       return !this.owesSnapshot || keeper.state !== "ok" || files.isBlocked || clock.now() - last.atMs >= STALL_MS;
     };
@@ -241,14 +241,14 @@ export class SnapshotPlanner {
 
     const { raft, snapshotBytes, suspension } = group;
     const { lastIncludedIndex, lastIndex } = raft.status();
-    const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
+    const log = { bytes: raft.stateSize(), commands: kv.newCommands };
     const sizes = kv.status();
     // The uncounted bytes are part of the snapshot, so a smaller snapshot lowers them for good.
     this.#uncountedBytes = Math.min(this.#uncountedBytes, snapshotBytes);
     return rule({
       isAlone: this.#isAlone,
       isSuspended: suspension.cause !== null,
-      isTakingSnapshot: kv[Internal.isTakingSnapshot],
+      isTakingSnapshot: kv.isTakingSnapshot,
       keepsLog: files?.replay.keepsLog === true,
       hadLongLog: this.#hadLongLog,
       log,
@@ -256,7 +256,7 @@ export class SnapshotPlanner {
       unapplied: lastIndex - kv.lastApplied,
       sizes,
       stateBytes: stateBytesOf(group),
-      keysToPage: kv.isServing ? kv.store[Internal.unpagedKeys] : 0,
+      keysToPage: kv.isServing ? kv.store.unpagedKeys : 0,
       snapshotBytes,
       nextBytes: liveBytesOf(group) + this.#uncountedBytes,
       fileBytes: files?.fileBytes ?? snapshotBytes + log.bytes,
@@ -276,7 +276,7 @@ export class SnapshotPlanner {
     const { files, group, kv } = this.#options;
     if (hurry) this.#beginHurry();
     try {
-      if (method === "join") return await this.#until(() => !kv[Internal.isTakingSnapshot], signal);
+      if (method === "join") return await this.#until(() => !kv.isTakingSnapshot, signal);
       if (method === "plain") return await group.snapshot();
 
       // A snapshot is taken at the last entry that the service has applied. A no-op entry moves that on, in two cases.
@@ -296,12 +296,12 @@ export class SnapshotPlanner {
 
   #beginHurry(): void {
     this.#hurrying++;
-    if (this.#hurrying === 1) this.#options.kv[Internal.hurrySnapshots](true);
+    if (this.#hurrying === 1) this.#options.kv.hurrySnapshots(true);
   }
 
   #endHurry(): void {
     this.#hurrying--;
-    if (this.#hurrying === 0) this.#options.kv[Internal.hurrySnapshots](false);
+    if (this.#hurrying === 0) this.#options.kv.hurrySnapshots(false);
   }
 
   /** Waits until this node leads, and logs a no-op entry. It is only for a lone node, which is sure to be elected. */

@@ -8,7 +8,7 @@
 
 import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { errorWithCode, Internal, KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { errorWithCode, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
 import { quote, type Logger } from "../../transport/index.js";
 import { AuditLog } from "../audit/audit-log.js";
@@ -68,7 +68,7 @@ export class Access {
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
     // The users that may write. The leader revokes the empty leases of all others.
-    [Internal.writers]: {
+    writers: {
       has: (name) => mayWrite(this.users.find(name)),
       read: async () => new Set((await this.#readUsers()).filter(mayWrite).map(({ name }) => name)),
     },

@@ -6,7 +6,7 @@
 // and this file for custom groups.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
-import { Internal, poll, type Clock } from "../../runtime/index.js";
+import { poll, type Clock } from "../../runtime/index.js";
 import { Status } from "../../service/internal.js";
 import type { TransportServer, Users } from "../../transport/index.js";
 import { GROUP_SERVICE } from "../group/group.js";
@@ -18,7 +18,7 @@ const POLL_MS = 50;
 
 /** Resolves once the node has confirmed its users for the first time. */
 export async function confirmUsers(users: UserStore, clock: Clock, signal: AbortSignal): Promise<void> {
-  await poll(clock, { intervalMs: POLL_MS, signal }, () => (users.wasCurrent = users.isCurrent()));
+  await poll(clock, { intervalMs: POLL_MS, signal }, () => (users.hasBeenCurrent = users.isCurrent()));
 }
 
 /**
@@ -29,10 +29,10 @@ export function usersOfPort(users: UserStore, followers: Followers): Users {
   return {
     find: (name) => users.find(name),
     isRemoved: (name) => users.isRemoved(name),
-    get [Internal.retiredKeys]() {
+    get retiredKeys() {
       return users.retiredKeys;
     },
-    [Internal.wasCurrent]: () => users.wasCurrent,
+    wasCurrent: () => users.hasBeenCurrent,
     isCurrent: () => {
       if (users.isCurrent()) return true;
       followers.onTurnedAway();

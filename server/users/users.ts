@@ -131,7 +131,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
    */
   readonly isCurrent: () => boolean;
   /** Whether `isCurrent` has held at any time since the node started. native-port.ts sets it, for logins. */
-  wasCurrent = false;
+  hasBeenCurrent = false;
   /** The sealed signing keys of the nodes' earlier secrets. A change replaces the array. */
   retiredKeys: readonly Uint8Array[] = [];
   #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);

@@ -56,12 +56,12 @@ interface CompactionOptions {
 /** The server whose log is compacted. */
 interface CompactingServer {
   readonly log: ReplicatedLog;
-  readonly [Internal.access]: ReadableState;
+  readonly access: ReadableState;
   readonly lastApplied: number;
   /** Whether the state is being replaced, either from a snapshot or by a rebuild. */
   readonly isRestoring: boolean;
   /** A *rebuild* replaces a state that has diverged by a copy of another server's (rebuild.ts). */
-  readonly [Internal.isRebuilding]: boolean;
+  readonly isRebuilding: boolean;
 }
 
 export class Compaction {
@@ -129,7 +129,7 @@ export class Compaction {
     // because no snapshot can compact them before. A rebuild is exempt: it applies nothing until the group has
     // committed more.
     const maxNormalBytes = 2 * this.#targetBytes + maxRaftState;
-    if (this.#log.stateSize() <= maxNormalBytes || this.#server[Internal.isRebuilding]) return false;
+    if (this.#log.stateSize() <= maxNormalBytes || this.#server.isRebuilding) return false;
     const { appliedIndex, commitIndex } = this.#log.status();
     return appliedIndex < commitIndex;
   };
@@ -153,7 +153,7 @@ export class Compaction {
     // Save as soon as the state is readable. But if it is being replaced, `refuse` ends the wait without saving: a
     // restore has its snapshot already, and a rebuild is followed by a new one.
     const refuse = (): Promise<void> | null => (this.#server.isRestoring ? Promise.resolve() : null);
-    await this.#server[Internal.access].whenReadable<void>(() => this.#saveUnlessCovered(index), { refuse });
+    await this.#server.access.whenReadable<void>(() => this.#saveUnlessCovered(index), { refuse });
   }
 
   async #saveUnlessCovered(index: number): Promise<void> {
@@ -168,7 +168,7 @@ export class Compaction {
     this.#newEntries = 0;
     const index = this.#server.lastApplied;
     const machine = this.#machine;
-    const { view: chunks, signal } = this.#server[Internal.access].freeze(() => machine.snapshot());
+    const { view: chunks, signal } = this.#server.access.freeze(() => machine.snapshot());
 
     // A snapshot may begin before the log has its target size. Growth up to that size does not count as gain.
     this.#gainFrom = Math.max(this.#log.stateSize(), this.#targetBytes);

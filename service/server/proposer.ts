@@ -12,7 +12,7 @@
 // - Too many proposed bytes are not applied yet. `Rsm.submit` then rejects, and the proposal waits for `Rsm.drained`.
 // - The log has reached its size bound (compaction.ts). The commands of clients then wait at a queue, the *gate*.
 
-import { Internal, type Clock } from "../../runtime/index.js";
+import { type Clock } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { sizeOf } from "../../storage/index.js";
 import { firstResults } from "../results.js";
@@ -100,7 +100,7 @@ export class Proposer<C, R> {
    * overtake them.
    */
   proposeCommands<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> {
-    const gate = this.#rsm[Internal.gate];
+    const gate = this.#rsm.gate;
     return gate.isOpen ? this.propose(entry, onResults) : gate.hold(() => this.propose(entry, onResults));
   }
 
@@ -110,7 +110,7 @@ export class Proposer<C, R> {
    */
   appendNow<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> | null {
     const rsm = this.#rsm;
-    if (this.refuseUnlessLeader() !== null || !rsm[Internal.gate].isOpen) return null;
+    if (this.refuseUnlessLeader() !== null || !rsm.gate.isOpen) return null;
     if (!this.#options.state.isServing || this.#mustCatchUp) return null;
     if (this.#lowering !== undefined || this.#needsReserve(entry)) return null;
     this.#refreshSettings(/* hasWaited */ false);
@@ -196,8 +196,8 @@ export class Proposer<C, R> {
     const raising = rsm.submit(this.#settingsEntry(reserve.raise(limits, share, this.#log.getState().term)));
     if (rsm.pending.entries <= pendingBefore) return raising;
     raising.catch(() => {});
-    const applied = rsm[Internal.submitOwn](part);
-    const lowering = rsm[Internal.submitOwn](this.#settingsEntry(limits)).catch(() => {});
+    const applied = rsm.submitOwn(part);
+    const lowering = rsm.submitOwn(this.#settingsEntry(limits)).catch(() => {});
 
     // With Paxos, a later entry can be chosen even if an earlier one is not, and would then find the limits raised.
     if (this.#log.service.name !== "Raft") this.#lowering = lowering.then(() => (this.#lowering = undefined));
@@ -259,7 +259,7 @@ export class Proposer<C, R> {
 
     // An earlier leader may have left the limits raised, so backpressure must not drop the first entry of a term.
     const entry = this.#settingsEntry(this.limits);
-    return isFirstOfTerm ? this.#rsm[Internal.submitOwn](entry) : this.#rsm.submit(entry);
+    return isFirstOfTerm ? this.#rsm.submitOwn(entry) : this.#rsm.submit(entry);
   }
 
   #settingsEntry(limits: StateLimits): Entry<C> {
@@ -296,7 +296,7 @@ export class Proposer<C, R> {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.#log, failure);
     // A server that rebuilds its state may still lead, but must not name itself as the leader to try.
-    if (this.#rsm[Internal.isRebuilding]) return [Status.notLeader, this.#log.id, this.#rsm[Internal.otherLeader]];
+    if (this.#rsm.isRebuilding) return [Status.notLeader, this.#log.id, this.#rsm.otherLeader];
     return this.#log.getState().isLeader ? null : [Status.notLeader, this.#log.id, this.#log.leaderHint()];
   }
 }

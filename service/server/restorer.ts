@@ -34,7 +34,7 @@ export class Restorer {
 
   /** The part of the snapshot that the restore in progress has read, from 0 to 1. */
   get progress(): number {
-    return this.#chunks?.[Internal.progress] ?? 0;
+    return this.#chunks?.progress ?? 0;
   }
 
   /** Restores a snapshot that ends with the entry `index`. Returns a promise, or null if it has finished already. */
@@ -42,7 +42,7 @@ export class Restorer {
     const { machine, runtime, logBytes } = this.#options;
     const restoreMachine: RestoreMachine = (chunks) => {
       this.#chunks = chunks;
-      chunks[Internal.isOwnSnapshot] = origin === "own";
+      chunks.isOwnSnapshot = origin === "own";
       // Have the chunks check, as they are read, that the state and the log that follows it will fit into the heap.
       const makeHeapCheck = runtime[Internal.guardHeap];
       chunks[Internal.guardHeap](makeHeapCheck, logBytes);

@@ -1,7 +1,7 @@
 // How a leader raises the cluster version and the state machine version. ../versions.ts explains both, and what it
 // means for a group to "choose" or "adopt" a version.
 
-import { ignoreExpected, Internal, isCount, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { ignoreExpected, isCount, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { callPeer } from "../../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../../consensus/index.js";
 import { OkReplyAt, Status, type Reply } from "../messages.js";
@@ -136,7 +136,7 @@ export class Upgrader {
       this.#allowedVersions(reports, peers.length).cluster > this.#adoptedVersion(reports, peers.length);
     let hasUnpolledMembers = false;
     if (choosesVersion && members !== undefined) {
-      hasUnpolledMembers = (await view[Internal.hasUnpolledMembers]?.(members)) ?? false;
+      hasUnpolledMembers = (await view.hasUnpolledMembers?.(members)) ?? false;
     }
 
     // A server that was added during the poll has not been asked, so the next round decides.
@@ -200,7 +200,7 @@ export class Upgrader {
     const { log, view } = this.#options;
     const members = log.members?.().latest;
     if (members === undefined) return view.reachedVersion();
-    return view[Internal.versionReachedWith]?.(members) ?? view.reachedVersion();
+    return view.versionReachedWith?.(members) ?? view.reachedVersion();
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */

@@ -138,10 +138,10 @@ export class GroupStore extends KvStore {
   }
 
   /** Whether a command may take the base class's fast path, which bypasses `applyInSteps` and so the shards. */
-  override [Internal.isQuick](op: WriteOp): boolean {
-    // This is `super[Internal.isQuick](op)`. It runs twice for every write, and V8 has no inline cache for
+  override isQuick(op: WriteOp): boolean {
+    // This is `super.isQuick(op)`. It runs twice for every write, and V8 has no inline cache for
     // `super[key]`.
-    return !this.isSharded && KvStore.prototype[Internal.isQuick].call(this, op);
+    return !this.isSharded && KvStore.prototype.isQuick.call(this, op);
   }
 
   override [Internal.applyInSteps](
@@ -164,7 +164,7 @@ export class GroupStore extends KvStore {
     if (!this.#belongs(op, shard)) return Outcome.misplaced;
 
     // A caller may set or clear this hook on the group at any time, so hand it to the shard's store before each write.
-    store[Internal.hooks].onDamagedCopy = this[Internal.hooks].onDamagedCopy;
+    store.hooks.onDamagedCopy = this.hooks.onDamagedCopy;
     const result = yield* this.usage.apply(store, op, context);
     if (!isRefusal(result)) this.onWrite?.(store, op, context);
     return result;
@@ -370,7 +370,7 @@ export class GroupStore extends KvStore {
 
   #storeOf(restored: RestoredState): KvStore {
     const store = this.#newStore();
-    store[Internal.adopt](restored);
+    store.adopt(restored);
     if (this.#shardsVersion !== undefined) store.onRules(this.#shardsVersion);
     return store;
   }
@@ -401,7 +401,7 @@ export class GroupStore extends KvStore {
   }
 
   /** The heap may not hold all shards twice, so the old ones go first. */
-  protected override [Internal.beginRestore](): RestoredState {
+  protected override beginRestore(): RestoredState {
     for (const { store } of this.#slots.values()) if (store !== undefined) this.usage.delete(store);
     this.#slots.clear();
     this.#shardsVersion = undefined;
@@ -409,8 +409,8 @@ export class GroupStore extends KvStore {
     return new RestoredGroup();
   }
 
-  override [Internal.adopt](restored: RestoredGroup): void {
-    super[Internal.adopt](restored);
+  override adopt(restored: RestoredGroup): void {
+    super.adopt(restored);
     this.enrollment = restored.enrollment;
     for (const [shard, slot] of restored.slots((each) => this.#storeOf(each))) this.#setSilently(shard, slot);
     this.onSlots?.();

@@ -7,7 +7,7 @@
 //
 // A *slot* is the group's replicated state of one shard (group-store.ts).
 
-import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
+import { SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { ASK_AGAIN, type Denial, type Host, type Permit } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
@@ -173,7 +173,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
     // A store defers some work, such as garbage collection, until its host runs it. Writes from before this host
     // existed may have left such work, so ask for it now. At epoch 1 the shard is new and has none.
-    if (epoch > 1) store[Internal.hooks].onWork?.();
+    if (epoch > 1) store.hooks.onWork?.();
     return host;
   }
 

@@ -1,7 +1,7 @@
 // Carries out a recall on all stores of one server. A recall ends the watches and paged reads to which a diverged
 // replica may have served wrong data. recaller.ts decides when one is needed.
 
-import { Internal, type Clock } from "../../runtime/index.js";
+import { type Clock } from "../../runtime/index.js";
 import type { KvStore, StoreHost } from "../../kvraft/internal.js";
 import type { Revisions } from "../protocol.js";
 import type { GroupStore } from "./group-store.js";
@@ -38,7 +38,7 @@ export class ServedReads {
       // Wrong data may have been served up to this revision, or beyond it if the diverged replica was ahead.
       const { revision } = store;
       const served = Math.max(revision, divergedRevisions.get(shard) ?? 0);
-      store[Internal.hooks].recall = { index, revision, served, atMs };
+      store.hooks.recall = { index, revision, served, atMs };
     }
 
     this.#plain.releaseWatches();

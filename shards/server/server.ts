@@ -1,7 +1,7 @@
 // One server of a key/value group that can hold shards. The replicated part is `GroupStore`, and `ShardHost` routes the
 // requests.
 
-import { checkOptions, ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
+import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { HANDLERS } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVReplica, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
@@ -113,7 +113,7 @@ export class NodeShardServer extends KVReplica implements ShardServer {
       status.keys += store.size;
       status.bytes += store.bytes;
       status.heapBytes += store.heapBytes;
-      status.uncountedBytes += store[Internal.uncountedBytes];
+      status.uncountedBytes += store.uncountedBytes;
       status.historyBytes += store.historyBytes;
       status.revision += store.revision;
       status.leases += store.leases.size;

@@ -248,7 +248,7 @@ export class Arrival {
     // An empty chunk ends the snapshot. All later chunks hold writes.
     yield* this.#finishSnapshot();
     this.#replayStore = new KvStore();
-    this.#replayStore[Internal.adopt](restored);
+    this.#replayStore.adopt(restored);
   }
 
   *#replay(store: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): Steps {

@@ -53,7 +53,7 @@ export class Usage {
   *apply(store: KvStore, op: WriteOp, context: WriteContext): Steps<WriteResult> {
     const counts = this.#counted.get(store) as Share;
     const share = this.#shareOf(counts, context);
-    let result = store[Internal.isQuick](op) ? store.apply(op, share) : yield* store[Internal.applyInSteps](op, share);
+    let result = store.isQuick(op) ? store.apply(op, share) : yield* store[Internal.applyInSteps](op, share);
     if (isRefusal(result, Refused.stateBytes)) {
       for (const each of this.#counted.keys()) yield* each.collectAllInSteps();
       this.refresh();

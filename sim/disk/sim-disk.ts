@@ -146,7 +146,7 @@ export class SimDisk {
    * @internal Renames a directory tree. Returns a function that moves it back, which replaces anything that has been
    * created at `path` meanwhile.
    */
-  [Internal.moveAway](path: string): () => void {
+  moveAway(path: string): () => void {
     const moved = [...this.#directories].filter(([name]) => name === path || name.startsWith(`${path}/`));
     this.lose(path);
     for (const [name, directory] of moved) this.#directories.set(`/moved${name}`, directory);
@@ -201,7 +201,7 @@ export class SimDisk {
       rename: (from, to) => onMetadata(() => this.#rename(from, to)),
       remove: (path) => onMetadata(() => this.#remove(path)),
       syncDirectory: (path) => this.#syncDirectory(path, boot),
-      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this[Internal.usedBytes])),
+      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this.usedBytes)),
       lock: (directory) => onMetadata(() => this.#lock(withSlashes(directory), boot)),
     };
 
@@ -342,7 +342,7 @@ export class SimDisk {
     if (capacityBytes < Infinity) {
       // Overwriting the rest of the file takes no new space.
       const overwritableBytes = Math.max(0, inode.seen.size - position);
-      const writableBytes = capacityBytes - this[Internal.usedBytes] + overwritableBytes;
+      const writableBytes = capacityBytes - this.usedBytes + overwritableBytes;
       if (writableBytes <= 0) throw fault("ENOSPC", "no space left on device, write");
       count = Math.min(count, writableBytes);
     }
@@ -379,7 +379,7 @@ export class SimDisk {
   }
 
   /** @internal The size of all files. */
-  get [Internal.usedBytes](): number {
+  get usedBytes(): number {
     let bytes = 0;
     for (const { seen } of this.#directories.values()) for (const inode of seen.values()) bytes += inode.seen.size;
     return bytes;

@@ -4,7 +4,7 @@
 // A server's state is stored as `StepData`, whose keys are single letters to keep the record small. The methods marked
 // as internal serve only kvraft's own test harnesses.
 
-import { checkOptions, concatBytes, Internal } from "../../runtime/index.js";
+import { checkOptions, concatBytes } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
 import { checkLinearizable } from "../checker/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
@@ -290,7 +290,7 @@ export class RunRecorder {
 
   /** Records the completion of an operation. "info" means that its outcome is unknown. */
   return(operation: number, type: "ok" | "fail" | "info", value?: HistoryValue): void {
-    this[Internal.callEnds](operation, type, type === "ok" ? describeValue(value, LONGEST_VALUE) : "");
+    this.callEnds(operation, type, type === "ok" ? describeValue(value, LONGEST_VALUE) : "");
   }
 
   /** @internal Records the start of any call of a client, even one that is no operation of a history. */
@@ -300,37 +300,37 @@ export class RunRecorder {
   }
 
   /** @internal Records the end of a call, with a description of its result. */
-  [Internal.callEnds](operation: number, type: "ok" | "fail" | "info", text: string): void {
+  callEnds(operation: number, type: "ok" | "fail" | "info", text: string): void {
     this.#add(EventKind.return, operation, ["ok", "fail", "info"].indexOf(type), this.#interner.text(text));
   }
 
   /** @internal Records what a watch has delivered. `call` is the number of the call that opened it. */
-  [Internal.callYields](call: number, text: string): void {
+  callYields(call: number, text: string): void {
     this.#add(EventKind.yield, call, 0, this.#interner.text(text));
   }
 
   // ---- programs -----------------------------------------------------------------------------------------------------
 
   /** @internal Records the start of an HTTP request, such as "POST /orders". Returns its number for `callEnds`. */
-  [Internal.request](actor: number, side: "sent" | "served", text: string): number {
+  request(actor: number, side: "sent" | "served", text: string): number {
     const words = [text, "", "", side].map((word) => this.#interner.text(word));
     return this.#add(EventKind.invoke, actor, placeholderProcess(actor), words);
   }
 
   /** @internal Records a write to a TCP connection between two programs. Returns the message's number. */
-  [Internal.tcpMessage](from: number, to: number, text: string): number {
+  tcpMessage(from: number, to: number, text: string): number {
     const content = [text, "TCP"].map((word) => this.#interner.text(word));
     return this.#add(EventKind.send, from, to, [MESSAGE_KINDS.indexOf("other"), -1, ...content]);
   }
 
   /** @internal Records a line that a program has written to stdout or stderr. */
-  [Internal.output](actor: number, line: string): void {
+  output(actor: number, line: string): void {
     const shown = line.length > MAX_OUTPUT_LINE_LENGTH ? `${line.slice(0, MAX_OUTPUT_LINE_LENGTH)}…` : line;
     this.#add(EventKind.output, actor, 0, this.#interner.text(shown));
   }
 
   /** @internal Records that a program starts, gets a signal or exits. It is down from an exit until its next start. */
-  [Internal.programEvent](actor: number, kind: (typeof PROGRAM_EVENTS)[number], text: string): void {
+  programEvent(actor: number, kind: (typeof PROGRAM_EVENTS)[number], text: string): void {
     this.#add(EventKind.program, actor, PROGRAM_EVENTS.indexOf(kind), this.#interner.text(text));
   }
 

@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 
-import { Internal } from "../../runtime/index.js";
 import type { Services } from "../../etcd/rpc.js";
 import { OpKind } from "../../kvraft/internal.js";
 import { KvStore } from "../../kvraft/store/kv-store.js";
@@ -164,7 +163,7 @@ describe("with the etcd port, the history", () => {
 describe("a lasting history of short values", () => {
   function storeWith(heapBytes: number) {
     const store = new KvStore();
-    store[Internal.hooks].retention = {
+    store.hooks.retention = {
       bytes: Infinity,
       heapBytes,
       historyBytes: 0,

@@ -11,7 +11,7 @@ import { encodeFrame } from "../../etcd/wire/protobuf-encode.js";
 import { TYPES } from "../../etcd/wire/schema.js";
 import { KvStore, OpKind, readTxn, SortOrder, SortTarget } from "../../kvraft/internal.js";
 import type { RangeStep, Value, WriteOp } from "../../kvraft/internal.js";
-import { Internal, runToEnd } from "../../runtime/index.js";
+import { runToEnd } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { range } from "../kvraft/etcd-store.js";
 import { ALL, deleteStep, nodeStory, put, txn } from "./watch/harness.js";
@@ -81,7 +81,7 @@ test(
   () => {
     const store = fill(new KvStore(), 12_000, String);
     const sizes: number[] = [];
-    store[Internal.hooks].listener = {
+    store.hooks.listener = {
       *onChanges({ undoRecords, size }) {
         yield void sizes.push(undoRecords.size, size);
       },

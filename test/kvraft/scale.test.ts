@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 
 import { KvStore, OpKind, type Query, QueryKind, type WriteOp } from "../../kvraft/internal.js";
-import { encode, Internal, SeededRandom } from "../../runtime/index.js";
+import { encode, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
@@ -54,7 +54,7 @@ test("a write costs nothing for watches of other keys, and a large delete is dis
 
 test("a large deleteRange is one revision at once, and frees its capacity before its garbage is collected", () => {
   const store = storeWith(20_000);
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   const full = { ...BY, limits: { ...BY.limits, stateBytes: store.bytes } };
   expect(store.apply([OpKind.deleteRange, "k/", "", ""], full)).toEqual([20_001, 20_000]);
   expect([store.size, store.query("k/7"), store.bytes]).toEqual([0, null, full.limits.stateBytes]);
@@ -99,7 +99,7 @@ test.each([1, 2])("a rollback does not depend on whether garbage was collected (
   const by = { rules, limits: { ...NO_LIMITS, valueBytes: 10 } };
   const [lazy, eager] = [false, true].map((isCollected) => {
     const store = storeWith(1000);
-    store[Internal.hooks].onWork = () => {};
+    store.hooks.onWork = () => {};
     store.apply([OpKind.putFor, "k/shared", "", 7, 1000], by);
     store.apply([OpKind.put, "live", "", 7], by);
     store.apply([OpKind.deleteRange, "k/", "", ""], by);
@@ -131,7 +131,7 @@ test("a watch that catches up walks a run of appends once", () => {
 
 test("garbage does not end a new lease that has the id of its own", () => {
   const store = storeWith(1000);
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   store.apply([OpKind.putFor, "k/zz", "", 7, 1000], BY);
   store.apply([OpKind.deleteRange, "k/", "", ""], BY);
   store.apply([OpKind.putFor, "new", "", 7, 1000], { ...BY, limits: { ...BY.limits, stateBytes: store.bytes } });
@@ -161,7 +161,7 @@ test.each(seedsOf(3))(
     const random = new SeededRandom(seed);
     const store = new KvStore();
     const model = new ModelStore();
-    store[Internal.hooks].onWork = () => {};
+    store.hooks.onWork = () => {};
     for (let round = 1; round <= byDepth(330, 900); round++) {
       const waiting = watch(store, "a/");
       const before = model.revision;

@@ -13,7 +13,7 @@ import { encodeFrame } from "../../etcd/wire/protobuf-encode.js";
 import { TYPES } from "../../etcd/wire/schema.js";
 import { KvStore, ListFlag, OpKind, QueryKind, readTxn, rebasedSnapshot } from "../../kvraft/internal.js";
 import { fromStored, SortTarget, UNBOUNDED, type WriteOp } from "../../kvraft/internal.js";
-import { Internal, runToEnd, SeededRandom, WorkBudget, type Random } from "../../runtime/index.js";
+import { runToEnd, SeededRandom, WorkBudget, type Random } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { Arrival, Export } from "../../shards/server/transfer.js";
 import { randomText } from "../harness/contents.js";
@@ -117,7 +117,7 @@ const byLiveMove: Route = (store) => {
       const arrival = new Arrival(1, "source");
       arrival.add(stream.read(0, Infinity)[1]);
       const copy = newStore();
-      copy[Internal.adopt](runToEnd(arrival.finish()));
+      copy.adopt(runToEnd(arrival.finish()));
       return copy;
     },
   };

@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 
-import { Internal } from "../../runtime/index.js";
 import { OpKind } from "../../kvraft/internal.js";
 import { makeRaft } from "../../raft/index.js";
 import type { KvClient } from "../../server/index.js";
@@ -71,7 +70,7 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
     const guard = {
       command: () => null,
       question: () => null,
-      [Internal.writers]: { has: (user: string) => writers.has(user), read: async () => writers },
+      writers: { has: (user: string) => writers.has(user), read: async () => writers },
     };
     return withServer(
       makeRaft,

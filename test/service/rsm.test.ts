@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { NotLeaderError } from "../../raft/index.js";
-import { decode, encode, Internal, InvalidArgumentError, SnapshotBlob } from "../../runtime/index.js";
+import { decode, encode, InvalidArgumentError, SnapshotBlob } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { Replicated } from "../../service/internal.js";
 import { joinChunks, type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
@@ -62,7 +62,7 @@ describe.each(["an installed snapshot", "a rebuild"])("rsm: %s", (cause) => {
   test("holds readers until the new state is in place", () =>
     byHand(async (scene) => {
       const seen: number[] = [];
-      const read = () => scene.rsm[Internal.access].whenReadable(() => seen.push(scene.counter.value));
+      const read = () => scene.rsm.access.whenReadable(() => seen.push(scene.counter.value));
       read();
       replace(scene);
       await scene.runtime.clock.sleep(1);
@@ -86,7 +86,7 @@ describe.each(["an installed snapshot", "a rebuild"])("rsm: %s", (cause) => {
 
   test("ends frozen views as it begins, while an entry does not", () =>
     byHand(async (scene) => {
-      const freeze = () => scene.rsm[Internal.access].freeze(() => scene.counter.value);
+      const freeze = () => scene.rsm.access.freeze(() => scene.counter.value);
       const old = freeze();
       scene.log.deliver({ type: "command", index: 1, term: 1, command: "inc" });
       await scene.runtime.clock.sleep(1);

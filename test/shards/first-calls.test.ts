@@ -2,7 +2,6 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { Clerks } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/index.js";
-import { Internal } from "../../runtime/index.js";
 import { ShardController } from "../../shards/index.js";
 import { createMap, firstConfig, GroupStore, joinGroups, makeMapClerk, makeRouter } from "../../shards/internal.js";
 import { shardStory } from "../harness/sim/shard-story.js";
@@ -82,7 +81,7 @@ describe("the first call of a clerk", () => {
         chunks,
       ) {
         const all = [...chunks];
-        this[Internal.beginRestore]();
+        this.beginRestore();
         await restored.promise;
         await restore.call(this, all);
       });

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 
-import { Internal } from "../../runtime/index.js";
 import { KvStore, OpKind, Refused } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { folderOf, shardOf } from "../../shards/index.js";
@@ -133,7 +132,7 @@ describe("the state machine of a group with shards", () => {
 
   test("does not count another shard's garbage, which replicas collect at different times", () => {
     const { group, write } = groupWith({ stateBytes: 600_000 });
-    group.serving(0, 1)[Internal.hooks].onWork = () => {};
+    group.serving(0, 1).hooks.onWork = () => {};
     for (let i = 0; i < 2000; i++) write([OpKind.put, `0/${i}`, ""]);
     write([OpKind.deleteRange, "0/", "", ""]);
     expect(group.serving(0, 1).bytes).toBeGreaterThan(100_000);

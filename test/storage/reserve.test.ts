@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 
-import { Internal } from "../../runtime/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { Reserve } from "../../storage/index.js";
 import { SEED, seedsOf } from "../harness/runner/depth.js";
@@ -24,7 +23,7 @@ test("an append leaves a snapshot the space that it draws, whenever the append b
       const snapshot = await reserve.disk.open("/data/snapshot-1.data-1.tmp", "create");
       await reserve.fill(SNAPSHOT.length);
       reserve.logFloor = () => SNAPSHOT.length;
-      disk.faults.capacityBytes = disk[Internal.usedBytes];
+      disk.faults.capacityBytes = disk.usedBytes;
       const appending = clock.sleep(random.int(0, 40)).then(() => writeAll(log, new Uint8Array(20_000)));
       return Promise.allSettled([writeAll(snapshot, SNAPSHOT), appending]);
     });
@@ -39,7 +38,7 @@ test("a fill that begins during a draw leaves that space to the write", () =>
     await reserve.disk.makeDirectory("/data");
     const file = await reserve.disk.open("/data/file", "create");
     await reserve.fill(2 * SNAPSHOT.length);
-    disk.faults.capacityBytes = disk[Internal.usedBytes];
+    disk.faults.capacityBytes = disk.usedBytes;
     reserve.onShortage = () => void runtime.clock.sleep(50).then(() => reserve.fill(3 * SNAPSHOT.length));
     await writeAll(file, SNAPSHOT);
     expect(reserve.bytes).toBe(SNAPSHOT.length);

@@ -5,7 +5,6 @@
 import { expect, test } from "vitest";
 
 import { Network, Persister, simulate, startKVServer } from "../../index.js";
-import { Internal } from "../../runtime/index.js";
 import { openStore, PaxosNode, startNode } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
@@ -53,7 +52,7 @@ test("startKVServer refuses a hold below the floor", () =>
 test("a store below the floor opens on a disk that has filled up, and reads and deletes", () =>
   StoredWorld.run(EMBEDDED!, async (world) => {
     const { disk } = world.home[0]!;
-    disk.faults.capacityBytes = disk[Internal.usedBytes];
+    disk.faults.capacityBytes = disk.usedBytes;
     await world.start();
     await expectAnswers(world);
     expect(await clerkOf(world).deleteRange("first/")).toBeGreaterThan(0);

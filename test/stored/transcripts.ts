@@ -30,6 +30,7 @@ export interface Transcript extends Log {
   readonly outcome: unknown;
 }
 
+/** The name of `hooks` in 0.13.0. */
 const HOOKS = Symbol.for("kvraft.key.hooks");
 /** The layout of pages is no part of the replicated state. */
 const FIRST_VERSION_WITH_PAGES = 4;
@@ -51,7 +52,7 @@ class Replica {
     const callback = { apply, snapshot: () => Buffer.from(state.text), restore() {} };
     this.store = machine === "store" ? new GroupStore() : undefined;
     // A store defers work only if a server has this hook.
-    if (this.store !== undefined) this.store[HOOKS].onWork = () => {};
+    if (this.store !== undefined) (this.store.hooks ?? this.store[HOOKS]).onWork = () => {};
     this.sessions = new Sessions(this.store ?? new CallbackMachine(1, callback));
   }
 

@@ -14,7 +14,6 @@
 
 import type { X509Certificate } from "node:crypto";
 
-import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID, nodeIdsIn } from "./certificates.js";
 import {
@@ -53,12 +52,12 @@ export interface Users {
    * no user. From then on, it admits the users that it knows, and the services must check `isCurrent` themselves.
    * Default: false.
    */
-  [Internal.wasCurrent]?(): boolean;
+  wasCurrent?(): boolean;
   /**
    * @internal The encrypted signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the
    * array.
    */
-  readonly [Internal.retiredKeys]?: readonly Uint8Array[];
+  readonly retiredKeys?: readonly Uint8Array[];
 }
 
 /** The user name of callers that authenticate to the cluster without a name. */
@@ -211,7 +210,7 @@ function userMethods({ name, nodesKey }: Hello, authPolicy: AuthPolicy): AuthMet
 
   // The node checks the user's proof with the user's verifier. It signs its own proof with the key that the user
   // expects (`nodesKey`), which may derive from an earlier secret of the nodes.
-  const keys = keyring.signingKeys(users?.[Internal.retiredKeys]);
+  const keys = keyring.signingKeys(users?.retiredKeys);
   return verifiersOf(user, authPolicy.timeOfDay()).map((verifier) => ({
     credential: nodeCredentialFor(() => keys.privateKeyFor(nodesKey), verifier),
     caller: { role: user.role, name },
@@ -312,7 +311,7 @@ export function isCurrent(users: Users | undefined): boolean {
  * callers by it.
  */
 function hasBeenCurrent(users: Users | undefined): boolean {
-  return users?.[Internal.wasCurrent]?.() === true || isCurrent(users);
+  return users?.wasCurrent?.() === true || isCurrent(users);
 }
 
 /**

@@ -2,7 +2,7 @@
 // first page of a list. A sharded store assigns keys to shards by their *folder*, which is the text before the first
 // "/". A range that spans several folders is counted in every shard.
 
-import { Internal, type CallOptions, type Clock } from "../../../runtime/index.js";
+import { type CallOptions, type Clock } from "../../../runtime/index.js";
 import { FIRST_CLUSTER_VERSION, type ServiceCallOptions } from "../../../service/internal.js";
 import { belowServingVersion } from "../../command-versions.js";
 import type { Span } from "../../commands.js";
@@ -36,7 +36,7 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
 
     // The range spans folders. A router that has not read the shard map yet learns the number of shards from shard 0.
     const first = await countIn(0);
-    const shardCount = client[Internal.router]?.shardCount ?? 1;
+    const shardCount = client.router?.shardCount ?? 1;
     const others = await Promise.all(Array.from({ length: shardCount - 1 }, (_, i) => countIn(i + 1)));
     return others.reduce((sum, count) => sum + count, first);
   });

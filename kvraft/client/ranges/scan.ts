@@ -1,7 +1,7 @@
 // `Clerk.scan`. A sharded store assigns keys to shards by their folder (the text before the first "/"). A scan of
 // several folders is a k-way merge of one scan per shard, each at its own revision.
 
-import { abortingOnReturn, Internal, errorBeforeStart, visibleJson, type CallOptions } from "../../../runtime/index.js";
+import { abortingOnReturn, errorBeforeStart, visibleJson, type CallOptions } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
 import type { TimedKeyValue } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
@@ -35,7 +35,7 @@ function shifted(row: TimedKeyValue, shiftMs: number): TimedKeyValue {
   return [key, value, version, created, modified, Math.max(0, timeMs + shiftMs), ...terms];
 }
 
-const nowOf = (client: StoreClient): number => Math.floor(client[Internal.clock].now());
+const nowOf = (client: StoreClient): number => Math.floor(client.clock.now());
 
 /** Returns the rows of a page with the time of their expiry in place of the time left. */
 function withExpiry(rows: readonly TimedKeyValue[], receivedAtMs: number): readonly TimedKeyValue[] {
@@ -174,7 +174,7 @@ async function* merge(
   options: ListOptions,
   limits: CallOptions,
 ): AsyncGenerator<readonly TimedKeyValue[]> {
-  const knownShardCount = (): number => client[Internal.router]?.shardCount ?? 1;
+  const knownShardCount = (): number => client.router?.shardCount ?? 1;
   const all: Cursor[] = [];
 
   // Open a cursor in each shard, and read its first page. A client that has not read the shard map yet knows only shard

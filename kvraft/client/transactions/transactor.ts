@@ -107,13 +107,13 @@ class ClerkHost implements TransactionHost {
     this.order = new TransactionOrder(this.runtime.clock, (onBlocking) => shared.client.claim(onBlocking));
     this.#contender = new Contender(shared.contention, this.order, options.timeoutMs ?? Infinity);
     this.newLease = shared.newLease;
-    this.selfConflicts = new SelfConflicts(shared.client[Internal.pool]);
+    this.selfConflicts = new SelfConflicts(shared.client.pool);
 
     // This signal belongs to the transaction alone, so its listener needs no removal.
     const { signal } = callOptions;
     this.signal = signal;
     signal?.addEventListener("abort", () => this.cancel(signal.reason as Error));
-    shared.client[Internal.cancellables].add(this);
+    shared.client.cancellables.add(this);
   }
 
   read(key: string, at: number): Promise<EntryResult | Compacted> {
@@ -204,14 +204,14 @@ class ClerkHost implements TransactionHost {
 
   /** Returns the details for the error of a timeout or an abort. Only a timeout is explained by contention. */
   describeStall(timeoutMs: number): Stall {
-    const lastReplies = this.#shared.client[Internal.describeStall](this.#lastKey, timeoutMs);
+    const lastReplies = this.#shared.client.describeStall(this.#lastKey, timeoutMs);
     const explanation = this.#options.signal?.aborted === true ? undefined : this.#contender.onTimeout();
     return explanation === undefined ? lastReplies : { lastReplies, explanation };
   }
 
   /** Gives up the transaction's locks, and its place in the clerk's call order. */
   end(): void {
-    this.#shared.client[Internal.cancellables].delete(this);
+    this.#shared.client.cancellables.delete(this);
     this.selfConflicts.onReturned();
     this.#contender.end();
     this.order.end();

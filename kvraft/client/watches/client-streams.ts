@@ -1,4 +1,4 @@
-import { getOrMake, Internal, type Runtime } from "../../../runtime/index.js";
+import { getOrMake, type Runtime } from "../../../runtime/index.js";
 import type { Client } from "../../../service/internal.js";
 import { ClientStream } from "./client-stream.js";
 import type { StreamQuery } from "../../stream-protocol.js";
@@ -24,7 +24,7 @@ export class ClientStreams {
 
   /** Returns the stream that carries the changes under a prefix. */
   of(prefix: string): ClientStream {
-    const shard = this.#client[Internal.router]?.shardOf(prefix);
+    const shard = this.#client.router?.shardOf(prefix);
     if (shard === undefined) return this.plain;
     return getOrMake(this.#byShard, shard, () => new ClientStream(this.#client, this.#runtime, shard));
   }

@@ -1,7 +1,7 @@
 // A list, and then a watch from the next revision, as in a Kubernetes informer. If the watch falls behind compaction,
 // it lists again. `Clerk.follow` (follow.ts) and `Clerk.observe` (locks/observe.ts) are built on this.
 
-import { crc32, Internal, KeyMap, KvraftError, type CallOptions } from "../../../runtime/index.js";
+import { crc32, KeyMap, KvraftError, type CallOptions } from "../../../runtime/index.js";
 import { ClosedError } from "../../../service/internal.js";
 import type { Value } from "../../commands.js";
 import type { Change, Changes, Entry } from "../../entry.js";
@@ -48,7 +48,7 @@ export async function* listAndWatch(
         known.delete(change.key);
       }
     }
-    return { ...item, hasMore: watch[Internal.hasUnread]?.() === true };
+    return { ...item, hasMore: watch.hasUnread?.() === true };
   };
 
   for (;;) {

@@ -5,7 +5,7 @@ import { watchService, type Watches } from "../../../etcd/watch/index.js";
 import type { WriteOp } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, StepKind } from "../../../kvraft/internal.js";
 import type { EtcdOp, EtcdStep, Int64, KVReplica, StoreClient, Value } from "../../../kvraft/internal.js";
-import { Internal, type Runtime } from "../../../runtime/index.js";
+import { type Runtime } from "../../../runtime/index.js";
 import { StateAccess } from "../../../service/server/state-access.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { Memory } from "../../../transport/index.js";
@@ -166,5 +166,5 @@ export const nodeStory =
       await tell(node);
       node.service.close();
       if (node.memory.bytes !== 0) throw new Error(`${node.memory.bytes} bytes are still charged`);
-      if (node.store[Internal.hooks].listener !== undefined) throw new Error("the store still has a listener");
+      if (node.store.hooks.listener !== undefined) throw new Error("the store still has a listener");
     });

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 
-import { Internal } from "../../../runtime/index.js";
 import { Confirmation } from "../../../etcd/confirmation.js";
 import { etcdError } from "../../../etcd/errors.js";
 import { FilterType } from "../../../etcd/messages.js";
@@ -108,16 +107,16 @@ describe("a watch stream", () => {
   test(
     "cancels a watch, ignores an unknown id, and listens to the store only while it has watches",
     nodeStory(async (node) => {
-      expect(node.store[Internal.hooks].listener).toBeUndefined();
+      expect(node.store.hooks.listener).toBeUndefined();
       const client = await node.watch({ key: "a" });
       for (const id of [5, 0, 0]) client.cancel(id);
       await node.settle();
       node.apply(put("a"));
       await node.settle();
-      expect([client.lines(), node.store[Internal.hooks].listener]).toEqual([["0 @1 canceled"], undefined]);
+      expect([client.lines(), node.store.hooks.listener]).toEqual([["0 @1 canceled"], undefined]);
       (await node.watch({ key: "a" })).stream.onClose();
       await node.settle();
-      expect([node.service.size, node.store[Internal.hooks].listener]).toEqual([0, undefined]);
+      expect([node.service.size, node.store.hooks.listener]).toEqual([0, undefined]);
     }),
   );
 

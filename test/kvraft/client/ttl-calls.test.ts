@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type Clerk, type Entry, ListFlag } from "../../../kvraft/internal.js";
-import { Internal, SeededRandom, type Clock } from "../../../runtime/index.js";
+import { SeededRandom, type Clock } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { randomWrites } from "../../harness/random-writes.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
@@ -146,7 +146,7 @@ describe.each([
 test("after random writes, a reverse list has the rows of the forward list", () => {
   const random = new SeededRandom(SEED);
   const store = new KvStore();
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   const context = { rules: 3, limits: { ...NO_LIMITS, historyBytes: 1e7 } };
   store.apply([OpKind.put, "", ""], context);
   const keysAt = (at: number, flags: number): string[] => {

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 
 import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp } from "../../../kvraft/internal.js";
 import { LARGE_LEASE_KEYS } from "../../../kvraft/store/leases/leases.js";
-import { Internal, SeededRandom } from "../../../runtime/index.js";
+import { SeededRandom } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 
@@ -16,7 +16,7 @@ const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e
 /** A store that cleans up only when `work` is called. */
 function lazyStore(): KvStore {
   const store = new KvStore();
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   return store;
 }
 

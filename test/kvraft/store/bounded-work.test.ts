@@ -24,7 +24,7 @@ const contextOf = (rules: number, limits?: Partial<StateLimits>) => ({
 /** A store that cleans up only when `work` is called. */
 function storeAfter(ops: readonly WriteOp[], rules: number): KvStore {
   const store = new KvStore();
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   for (const op of ops) store.apply(op, contextOf(rules));
   return store;
 }

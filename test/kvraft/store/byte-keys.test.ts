@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import type { ChangeRow, ChangesResult, ListResult, RevisionRow, Span } from "../../../kvraft/commands.js";
 import { keyFromBytes, keyToBytes, KvStore, OpKind, type WriteOp, rebasedSnapshot } from "../../../kvraft/internal.js";
 import { changesFrom } from "../../../kvraft/store/reads.js";
-import { decode, Internal, SeededRandom } from "../../../runtime/index.js";
+import { decode, SeededRandom } from "../../../runtime/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../../harness/random-keys.js";
 import { cases, SEED, seedsOf } from "../../harness/runner/depth.js";
 import { chunksOf, contextOf, etcdPut, restored } from "../snapshots.js";
@@ -18,7 +18,7 @@ const keysOf = (store: KvStore): string[] => Array.from(store.entries(), ({ key 
 
 test("the upgrade keeps dedicated and large leases, wait queues, and a snapshot that is being read", () => {
   const store = new KvStore();
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   store.apply([OpKind.grant, 1, 1000], V1);
   for (let i = 0; i < 2048; i++) store.apply([OpKind.put, `，${i}`, "", 1], V1);
   store.apply([OpKind.putFor, "locks/，/a", "", 2, 1000, "locks/，/"], V1);
@@ -182,7 +182,7 @@ test.each(seedsOf(cases(8)))("the store follows a model across the upgrade (seed
   const model = new Model();
   // The first store never collects its garbage. The second is often replaced by its own snapshot.
   const stores = [new KvStore(), new KvStore()];
-  stores[0]![Internal.hooks].onWork = () => {};
+  stores[0]!.hooks.onWork = () => {};
   const watches = ["", "，", "😀", "\u{10feff}"].map((prefix) => {
     const seen: RevisionRow[] = [];
     stores[0]!.fanout.add({

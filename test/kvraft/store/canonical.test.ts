@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { OpKind } from "../../../kvraft/commands.js";
 import { KvStore } from "../../../kvraft/internal.js";
 import { LARGE_LEASE_KEYS } from "../../../kvraft/store/leases/leases.js";
-import { Internal, SeededRandom } from "../../../runtime/index.js";
+import { SeededRandom } from "../../../runtime/index.js";
 import { seedsOf } from "../../harness/runner/depth.js";
 
 const context = { rules: 3, limits: { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 1e5 } };
@@ -26,7 +26,7 @@ test.each(seedsOf(2))(
     const random = new SeededRandom(seed);
     const stores = [new KvStore(), new KvStore(0)];
     const [lazy, eager] = stores;
-    lazy[Internal.hooks].onWork = () => {};
+    lazy.hooks.onWork = () => {};
     const apply = (op) => {
       for (const store of stores) store.apply(op, context);
       eager.collectAll();

@@ -3,7 +3,6 @@
 // says why.
 import { KvStore, OpKind } from "../../../dist/kvraft/internal.js";
 import { withStamp } from "../../../dist/kvraft/stamps.js";
-import { Internal } from "../../../dist/runtime/index.js";
 import { NO_LIMITS } from "../../../dist/service/internal.js";
 
 const [count, classes] = JSON.parse(process.argv[2]);
@@ -33,7 +32,7 @@ function measure([keyBytes, valueBytes, kind]) {
   }
   /** The live bytes are those that freeing the store gives back. */
   function ratio() {
-    const counted = store.bytes + store[Internal.uncountedBytes];
+    const counted = store.bytes + store.uncountedBytes;
     const before = liveBytes();
     store = undefined;
     return (before - liveBytes()) / counted;

@@ -18,7 +18,7 @@ import {
   StepKind,
   type WriteOp,
 } from "../../../kvraft/internal.js";
-import { decode, encode, Internal, WorkBudget } from "../../../runtime/index.js";
+import { decode, encode, WorkBudget } from "../../../runtime/index.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { filled, put, range, remove, Store } from "../etcd-store.js";
 
@@ -123,7 +123,7 @@ describe("large ranges", () => {
       ).toEqual(refused);
       expect(filled(5, "x".repeat(1 << 20)).txn(put("a"), range("k", "l"))).toEqual(refused);
       let largeDeletes = 0;
-      store[Internal.hooks].onWork = () => void largeDeletes++;
+      store.hooks.onWork = () => void largeDeletes++;
       expect(store.txn(remove("k000000", "k001000"), range("k001", "l"))).toEqual(refused);
       expect(store.txn(remove("k", "\0"), put("k000001", "", 0, PutFlag.ignoreValue))).toEqual({
         failure: Failure.keyNotFound,
@@ -202,7 +202,7 @@ describe("work that is bounded per step", () => {
   test("the history records a bulk delete in slices, and reads see all of it meanwhile", { tags: "slow" }, () => {
     const eager = filled(5000);
     const deferred = filled(5000);
-    deferred[Internal.hooks].onWork = () => {};
+    deferred.hooks.onWork = () => {};
     for (const store of [eager, deferred]) {
       store.txn(put(keyOf(1), "new"), remove("k", "\0"), put(keyOf(2), "again"));
       store.txn(put(keyOf(3)));
@@ -230,7 +230,7 @@ describe("work that is bounded per step", () => {
 
   test("a read counts the tombstones of a revoked lease as work", { tags: "slow" }, () => {
     const store = new Store();
-    store[Internal.hooks].onWork = () => {};
+    store.hooks.onWork = () => {};
     store.run([OpKind.etcdGrant, 1, 1000, ""]);
     store.txn(...Array.from({ length: 2200 }, (_, i) => put(keyOf(i), "v", i % 50 === 0 ? 0 : 1)));
     store.run([OpKind.etcdRevoke, 1]);

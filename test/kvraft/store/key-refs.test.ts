@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { KEEP_LEASE, OpKind, type KvStore, type WriteOp } from "../../../kvraft/internal.js";
 import { KeyPointer } from "../../../kvraft/store/key-pointers.js";
-import { Internal, SeededRandom, type Random } from "../../../runtime/index.js";
+import { SeededRandom, type Random } from "../../../runtime/index.js";
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 import { stampedStore } from "../../harness/stamped-store.js";
 import { restored } from "../snapshots.js";
@@ -53,7 +53,7 @@ test.each(seedsOf(byDepth(1, 20)))(
     const random = new SeededRandom(seed);
     const { store, apply } = stampedStore();
     // With this hook, deleted ranges stay garbage until the test collects them.
-    store[Internal.hooks].onWork = () => {};
+    store.hooks.onWork = () => {};
     for (let lease = 1; lease <= 6000; lease++) {
       apply(randomWrite(random, lease));
       if (lease % 1500 !== 0) continue;
@@ -73,7 +73,7 @@ test("a snapshot of pages restores the pointers", () => {
 test.each([1, 20, 200])("%i shared leases point at their long keys after any writes", { tags: "slow" }, (leases) => {
   const random = new SeededRandom(leases);
   const { store, apply } = stampedStore();
-  store[Internal.hooks].onWork = () => {};
+  store.hooks.onWork = () => {};
   for (let i = 1; i <= leases; i++) apply([OpKind.grant, SHARED + i, 1000]);
   for (let step = 1; step <= 4000; step++) {
     apply(randomWrite(random, step));
@@ -88,7 +88,7 @@ test(
   { tags: "slow" },
   () => {
     const { store, apply } = stampedStore();
-    store[Internal.hooks].onWork = () => {};
+    store.hooks.onWork = () => {};
     const keys = Array.from({ length: 6000 }, (_, i) => `${i}`.padEnd(500, "-"));
     apply([OpKind.grant, SHARED, 1000]);
     for (const value of ["", "longer"]) for (const key of keys) apply([OpKind.put, key, value, SHARED]);

@@ -6,7 +6,7 @@ import { Refused } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import { sizeOf } from "../../../kvraft/store/items/items.js";
 import { ChunkKind } from "../../../kvraft/store/snapshots/store-snapshot.js";
-import { decode, encode, Internal, SeededRandom } from "../../../runtime/index.js";
+import { decode, encode, SeededRandom } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { FIRST_SEEDS, FIXED_SEED } from "../../harness/runner/depth.js";
 import { stamped, stampedStore } from "../../harness/stamped-store.js";
@@ -140,7 +140,7 @@ describe("snapshots", () => {
     ["keys that await collection", [[OpKind.deleteRange, "key/", "key/8", ""]], 0],
   ])("restore %s", { tags: "slow" }, (_, further, pages) => {
     const { store, apply } = stampedStore();
-    store[Internal.hooks].onWork = () => {};
+    store.hooks.onWork = () => {};
     for (const op of [...mixedWrites(3000), ...further]) apply(op);
     const kinds = kindsOf(store.snapshot());
     expect([ChunkKind.itemPage, ChunkKind.ttlPage].filter((kind) => kinds.has(kind))).toHaveLength(pages);

@@ -79,7 +79,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-adopted-with-old-member",
     bug: "a group adopts the cluster version of another that has removed one of its members",
-    edits: [["service/server/upgrader.ts", "view[Internal.versionReachedWith]?.(members) ?? ", ""]],
+    edits: [["service/server/upgrader.ts", "view.versionReachedWith?.(members) ?? ", ""]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {

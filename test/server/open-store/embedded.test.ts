@@ -6,7 +6,7 @@ import { describe, expect, test, vi } from "vitest";
 
 import { QueryKind, type Clerk, type Query } from "../../../kvraft/internal.js";
 import { History } from "../../../kvraft/store/history/history.js";
-import { Internal, SeededRandom, type Runtime } from "../../../runtime/index.js";
+import { SeededRandom, type Runtime } from "../../../runtime/index.js";
 import { openStore } from "../../../server/index.js";
 import { LocalReads } from "../../../server/local-reads.js";
 import { RULES } from "../../../server/space/snapshot-rules.js";
@@ -245,7 +245,7 @@ describe("a durable store", { tags: "slow" }, () => {
         await using kv = await open(options);
         await kv.deleteRange("page/");
       }
-      expect(disk[Internal.usedBytes]).toBeLessThan((count * bytes) / 4);
+      expect(disk.usedBytes).toBeLessThan((count * bytes) / 4);
     }),
   );
 
@@ -288,7 +288,7 @@ describe("a durable store", { tags: "slow" }, () => {
       const kv = await open();
       await fill(kv);
       await clock.sleep(1000);
-      disk.faults.capacityBytes = disk[Internal.usedBytes] + 700_000;
+      disk.faults.capacityBytes = disk.usedBytes + 700_000;
       await clock.sleep(1000);
       await kv.close();
       expect(await snapshots()).toEqual([]);

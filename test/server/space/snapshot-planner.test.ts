@@ -2,7 +2,6 @@
 
 import { expect, test, vi } from "vitest";
 
-import { Internal } from "../../../runtime/index.js";
 import { SnapshotPlanner } from "../../../server/space/snapshot-planner.js";
 import { simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";
@@ -23,11 +22,11 @@ function modelOf(runtime, { entries = 0, logBytes = 0, fileBytes = 0, isLeader =
   const kv = {
     lastApplied: lastIndex,
     group: { slots: new Map() },
-    store: { [Internal.unpagedKeys]: 0 },
+    store: { unpagedKeys: 0 },
     versions: { cluster: 1 },
     status: () => ({ keys: 0, bytes: 0, historyBytes: 0 }),
-    [Internal.newCommands]: entries,
-    [Internal.hurrySnapshots]: (isInHurry: boolean) => void (model.isInHurry = isInHurry),
+    newCommands: entries,
+    hurrySnapshots: (isInHurry: boolean) => void (model.isInHurry = isInHurry),
   };
   const group = { kv, raft, integrity: model, failure: null, suspension: { cause: null }, snapshotBytes: 0 };
   const compact = () => new Promise<void>((resolve) => void model.endCompaction.push(resolve));

@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 
-import { Internal } from "../../../runtime/index.js";
 import { SpaceKeeper } from "../../../server/space/keeper.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { Reserve } from "../../../storage/index.js";
@@ -21,7 +20,7 @@ function append(state: typeof COMMITTING, bytes: number): Promise<number> {
     const log = await reserve.disk.open("/data/kv/wal-1.log", "create");
     await log.sync();
     await reserve.fill(RESERVE_BYTES);
-    disk.faults.capacityBytes = disk[Internal.usedBytes];
+    disk.faults.capacityBytes = disk.usedBytes;
 
     const keeper = new SpaceKeeper({
       reserve,

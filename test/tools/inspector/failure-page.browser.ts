@@ -2,7 +2,6 @@
 import type { Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
-import { Internal } from "../../../runtime/index.js";
 import { checkLinearizable, clientActor, inspectorHtml, RunRecorder, type RunRecord } from "../../../sim/internal.js";
 import type { SimulatedCluster } from "../../../testing/index.js";
 import { settingsOf } from "../../../testing/options.js";
@@ -49,22 +48,22 @@ function serviceRecord(): RunRecord {
   const recorder = new RunRecorder({ title: "Shop", servers: 3, clients: 2 });
   const web = clientActor(0);
   const user = clientActor(1);
-  recorder[Internal.programEvent](web, "start", "starts");
+  recorder.programEvent(web, "start", "starts");
   for (let line = 0; line < 100_000; line++) {
     recorder.at(line / 100);
-    recorder[Internal.output](web, `line ${line}`);
+    recorder.output(web, `line ${line}`);
   }
   const sent = Array.from({ length: 10 }, (_, order) => {
     recorder.at(1000 + order);
-    recorder[Internal.request](web, "served", `POST /orders/${order}`);
-    return recorder[Internal.request](user, "sent", `POST web:3000/orders/${order}`);
+    recorder.request(web, "served", `POST /orders/${order}`);
+    return recorder.request(user, "sent", `POST web:3000/orders/${order}`);
   });
   recorder.at(1020);
-  recorder[Internal.output](web, MARKUP);
-  recorder[Internal.programEvent](web, "exit", "exits with code 1");
-  for (const request of sent) recorder[Internal.callEnds](request, "info", "ECONNRESET");
+  recorder.output(web, MARKUP);
+  recorder.programEvent(web, "exit", "exits with code 1");
+  for (const request of sent) recorder.callEnds(request, "info", "ECONNRESET");
   recorder.at(1030);
-  recorder[Internal.programEvent](web, "start", "starts");
+  recorder.programEvent(web, "start", "starts");
   recorder.violation("the test", "an order was lost");
   return { ...recorder.finish({ outcome: { ok: false, text: "an order was lost" } }), clientNames: ["web", "test"] };
 }

@@ -155,8 +155,8 @@ describe("the sharded sweep", () => {
   });
 
   test("finds a restart that loses an arriving shard", async () => {
-    const adopt = GroupStore.prototype[Internal.adopt];
-    vi.spyOn(GroupStore.prototype, Internal.adopt).mockImplementation(function (this: GroupStore, restored) {
+    const adopt = GroupStore.prototype.adopt;
+    vi.spyOn(GroupStore.prototype, "adopt").mockImplementation(function (this: GroupStore, restored) {
       adopt.call(this, restored);
       if (this.slots.get(0)?.state === "arriving") slotsOf(this).delete(0);
     });

@@ -1,7 +1,6 @@
 // A machine of a fleet. It acts as a service manager for one `Service`, which is a node's configuration.
 
 import { openFront } from "../../../etcd/index.js";
-import { Internal } from "../../../runtime/index.js";
 import { startNode, type KvNode } from "../../../server/internal.js";
 import { Machine, type Process } from "../../../sim/internal.js";
 import type { Logger } from "../../../transport/index.js";
@@ -74,7 +73,7 @@ export class FleetMachine extends Machine {
   /** Moves the running node's directory away. `moveFilesBack` restores it, and so does a crash. */
   moveFilesAway(): void {
     this.#context.onStop();
-    this.#moveBack = this.disk[Internal.moveAway](directoryOf(this.service as Service));
+    this.#moveBack = this.disk.moveAway(directoryOf(this.service as Service));
   }
 
   moveFilesBack(): void {

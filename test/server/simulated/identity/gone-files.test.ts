@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 
-import { Internal } from "../../../../runtime/index.js";
 import { addressText } from "../../../../server/config/address-text.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { openStore } from "../../../../server/index.js";
@@ -16,7 +15,7 @@ import { kvOf, listener, withNodes } from "../../../harness/sim/node-story.js";
 const NOTICE_MS = 2100;
 const GONE = /deleted, moved or replaced.*move the same files back/;
 
-const moveAway = (cluster, id) => cluster.machine(id).disk[Internal.moveAway](`/data/node-${id}`);
+const moveAway = (cluster, id) => cluster.machine(id).disk.moveAway(`/data/node-${id}`);
 
 async function started(cluster) {
   await cluster.startAll();

@@ -22,7 +22,7 @@ const MIB = 1 << 20;
 const SMALL_HISTORY = { maxHistoryBytes: 100_000 };
 
 const sleep = (net: NodeCluster, ms: number) => net.runtime.clock.sleep(ms);
-const usedOn = (net: NodeCluster, id: number): number => net.machine(id).disk[Internal.usedBytes];
+const usedOn = (net: NodeCluster, id: number): number => net.machine(id).disk.usedBytes;
 const indexesOf = (net: NodeCluster) => net.ids.map((id) => net.node(id).groupOf("kv").raft.status().lastIncludedIndex);
 
 async function fill(clerk: Clerk, folder = "cache/", options = {}): Promise<void> {

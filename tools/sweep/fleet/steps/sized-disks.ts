@@ -4,7 +4,6 @@
 // programs" are the run's other clients.
 
 import type { Clerk } from "../../../../kvraft/internal.js";
-import { Internal } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";
 import { chance, pick } from "../../index.js";
 import type { Fleet } from "../fleet.js";
@@ -168,14 +167,14 @@ class SizedDisks {
   async #keepLimit(member: Service, bytes: number): Promise<void> {
     const machine = this.#fleet.pool.machineOf(member);
     const { faults } = machine.disk;
-    const baseBytes = machine.disk[Internal.usedBytes] + bytes;
+    const baseBytes = machine.disk.usedBytes + bytes;
     let keptBytes = 0;
     let peerBytes = 0;
     this.#limited.add(member);
     while (this.#limited.has(member)) {
       const { isDamaged = false, keptFiles, reserveBytes = 0 } = machine.node?.status() ?? {};
       // A damaged node has yet to set its files aside, so `keptFiles` does not count them.
-      const waitingBytes = isDamaged ? machine.disk[Internal.usedBytes] - reserveBytes : 0;
+      const waitingBytes = isDamaged ? machine.disk.usedBytes - reserveBytes : 0;
       keptBytes = Math.max(keptBytes, waitingBytes, keptFiles?.operatorBytes ?? 0);
       if (isDamaged) peerBytes = Math.max(peerBytes, this.#roomForLargerPeers(member, bytes));
       // A retired member's machine may serve another store.

@@ -4,7 +4,6 @@
 // The reserve is disk space that a node sets aside, so that it can still compact its log on a full disk. Each wait and
 // check below reports a failure under the invariant `spaceReturns`.
 
-import { Internal } from "../../../../runtime/index.js";
 import type { Clerk } from "../../../../kvraft/internal.js";
 import { chance, pick } from "../../index.js";
 import { codeOf, type Fleet } from "../fleet.js";
@@ -33,7 +32,7 @@ export const fillDisks: Step = {
     // The step limits each disk's capacity below. A random `diskFull` fault that ends meanwhile removes that limit.
     const isLimited = (member: Service): boolean => pool.machineOf(member).disk.faults.capacityBytes < Infinity;
     const disks = members.map((member) => pool.machineOf(member).disk);
-    for (const disk of disks) disk.faults.capacityBytes = disk[Internal.usedBytes] + random.int(...ROOM_BYTES);
+    for (const disk of disks) disk.faults.capacityBytes = disk.usedBytes + random.int(...ROOM_BYTES);
     fleet.note(`the disks of ${members.map(nameOf).join(", ")} are nearly full`);
     // These disks had no fixed size until now, so their nodes have yet to make a reserve. `until` repeats its function
     // until that returns null instead of a problem.
