@@ -67,7 +67,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   #queuedSnapshot: Snapshot | null = null;
   /** Resolves the consumer's pending `next()`. Null unless the consumer is waiting. */
   #waiter: ((result: Result) => void) | null = null;
-  readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock">;
+  readonly #runtime: Pick<Runtime, "atTickEnd" | "clock">;
   /** When the waiting consumer was last handed a message. Its time slice is measured from then. */
   #lastWokenAt = 0;
   /** True while the channel yields to the event loop. It delivers nothing meanwhile, even if messages are ready. */
@@ -77,7 +77,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   #isIterated = false;
   #isClosed = false;
 
-  constructor(log: CommittedLog, appliedIndex: number, runtime: Pick<Runtime, "atTurnEnd" | "clock">) {
+  constructor(log: CommittedLog, appliedIndex: number, runtime: Pick<Runtime, "atTickEnd" | "clock">) {
     this.#source = log;
     this.#runtime = runtime;
     this.appliedIndex = appliedIndex;
@@ -127,10 +127,10 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
 
   /** Pauses delivery until the end of this turn of the event loop, if the time slice is used up. */
   #yieldIfSliceUsed(): void {
-    const { atTurnEnd, clock } = this.#runtime;
-    if (this.#isYielding || atTurnEnd === undefined || clock.now() - this.#lastWokenAt < TIME_SLICE_MS) return;
+    const { atTickEnd, clock } = this.#runtime;
+    if (this.#isYielding || atTickEnd === undefined || clock.now() - this.#lastWokenAt < TIME_SLICE_MS) return;
     this.#isYielding = true;
-    atTurnEnd(this.#resume);
+    atTickEnd(this.#resume);
   }
 
   /**
@@ -138,12 +138,12 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
    * follower uses this, so that it applies committed entries while its disk is busy with the new ones.
    */
   wakeAtTurnEnd(): void {
-    const { atTurnEnd } = this.#runtime;
-    if (atTurnEnd === undefined) return this.wake();
+    const { atTickEnd } = this.#runtime;
+    if (atTickEnd === undefined) return this.wake();
 
-    // The order at the end of a turn is: all `atTurnEnd` callbacks, then the microtask in which storage starts its
+    // The order at the end of a turn is: all `atTickEnd` callbacks, then the microtask in which storage starts its
     // write, then the microtask that is queued here. Resuming in the callback itself would be too early.
-    if (!this.#isYielding) atTurnEnd(() => void MICROTASK.then(this.#resume));
+    if (!this.#isYielding) atTickEnd(() => void MICROTASK.then(this.#resume));
     this.#isYielding = true;
   }
 

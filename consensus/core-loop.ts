@@ -167,8 +167,8 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
   scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    if (this.#runtime.atTurnEnd !== undefined) {
-      this.#runtime.atTurnEnd(this.flush);
+    if (this.#runtime.atTickEnd !== undefined) {
+      this.#runtime.atTickEnd(this.flush);
     } else {
       void MICROTASK.then(this.flush);
     }

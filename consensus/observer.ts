@@ -13,7 +13,7 @@ import type {
   ReplicaState,
   RequestMessage,
   ServerStatus,
-  TransferWish,
+  TransferOptions,
 } from "./core/index.js";
 
 /** An input to a core: an event, or a call from the service. */
@@ -162,8 +162,8 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#core.withholdSnapshots?.(index);
   }
 
-  transfer(now: number, target?: number, wish?: TransferWish): boolean {
-    return this.#observe({ type: "transfer", target }, () => this.#core.transfer(now, target, wish));
+  transfer(now: number, target?: number, options?: TransferOptions): boolean {
+    return this.#observe({ type: "transfer", target }, () => this.#core.transfer(now, target, options));
   }
 
   stepDown(now: number): void {

@@ -2,25 +2,27 @@
 // core reports the outcome (core/transfer.ts).
 //
 // kvraft's own callers can give a transfer internal options: which successors to prefer, and how long to wait. Their
-// type is `TransferWish`.
+// type is `TransferOptions`.
 
 import type { CallOptions, Clock } from "../runtime/index.js";
-import type { TransferWish } from "./core/index.js";
+import type { TransferOptions } from "./core/index.js";
 import { TransferError } from "./errors.js";
 import { Pending } from "./pending.js";
 
-const WISH = Symbol("transfer wish");
+const TRANSFER_OPTIONS = Symbol("transfer options");
 
 /**
  * Adds internal options to the public `options` of `transferLeadership`. They travel under a symbol, so a
  * `ReplicatedLog` that a program has implemented itself does not see them.
  */
-export function withTransferOptions(wish: TransferWish, options?: CallOptions): CallOptions {
-  return Object.assign({ [WISH]: wish }, options);
+export function withTransferOptions(transfer: TransferOptions, options?: CallOptions): CallOptions {
+  return Object.assign({ [TRANSFER_OPTIONS]: transfer }, options);
 }
 
-export function transferOptionsOf(options: CallOptions & { readonly [WISH]?: TransferWish }): TransferWish {
-  return options[WISH] ?? {};
+export function transferOptionsOf(
+  options: CallOptions & { readonly [TRANSFER_OPTIONS]?: TransferOptions },
+): TransferOptions {
+  return options[TRANSFER_OPTIONS] ?? {};
 }
 
 /** Pending transferLeadership calls. Only one transfer runs at a time, and a new one supersedes the old. */

@@ -232,8 +232,8 @@ export class Replica {
    */
   linearize(): Promise<void> {
     this.#nextBarrier ??= new Promise<void>((resolve) => {
-      const { atTurnEnd = queueMicrotask } = this.runtime;
-      atTurnEnd(() => {
+      const { atTickEnd = queueMicrotask } = this.runtime;
+      atTickEnd(() => {
         this.#nextBarrier = undefined;
         resolve(this.#passBarrier());
       });

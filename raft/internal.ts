@@ -10,6 +10,6 @@ export {
   EntryType,
   RefusedMessageError,
   type Entry,
-  type TransferWish,
+  type TransferOptions,
   type Snapshot,
 } from "../consensus/index.js";

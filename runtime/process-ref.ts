@@ -19,7 +19,7 @@ export class ProcessRef {
 
   /** The timer lasts until the end of the tick, so that a loop of calls needs only one. */
   unref(): void {
-    if (--this.count === 0) this.#runtime.atTurnEnd?.(this.#clearIfUnused);
+    if (--this.count === 0) this.#runtime.atTickEnd?.(this.#clearIfUnused);
   }
 
   /** Keeps the process alive until `work` has settled. */

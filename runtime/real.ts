@@ -142,7 +142,7 @@ class RealClock implements Clock {
 let turnEndCallbacks: (() => void)[] = [];
 
 /** Runs `fn` after all I/O callbacks of this event-loop turn. Callbacks that `fn` registers run in the same turn. */
-function atTurnEnd(fn: () => void): void {
+function atTickEnd(fn: () => void): void {
   turnEndCallbacks.push(fn);
   if (turnEndCallbacks.length === 1) realImmediate(endTurn);
 }
@@ -259,7 +259,7 @@ export function realRuntime(seed?: number): Runtime {
   return {
     clock: new RealClock(),
     random: new SeededRandom(seed ?? realFunction(randomInt)(2 ** 47)),
-    atTurnEnd,
+    atTickEnd,
     randomBytes: secureRandomBytes,
     timeOfDay: realTimeOfDay,
     suspendedMs,

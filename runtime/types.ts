@@ -111,7 +111,7 @@ export interface Runtime {
    * Optional. Runs `fn` after all I/O callbacks of the current event-loop turn, so that work from all connections can
    * be batched. Without it, a turn is one message and the microtasks that it triggers.
    */
-  atTurnEnd?(fn: () => void): void;
+  atTickEnd?(fn: () => void): void;
   /**
    * Optional. Returns cryptographically random bytes. A custom runtime on a real network must provide it, because
    * authentication with the shared secret depends on it. Without it, the bytes come from `random`.

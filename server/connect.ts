@@ -332,7 +332,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
-  whyNot(): string {
+  describeOutage(): string {
     const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
       if (isRemoved) return [];
       const trouble = end.about().trouble ?? objection;

@@ -55,10 +55,10 @@ export class LocalReads {
   #hasTime(): boolean {
     const { clock } = this.#runtime;
     if (this.#slice !== undefined) return this.#slice.readsLeft-- > 0 && clock.now() < this.#slice.endMs;
-    if (this.#runtime.atTurnEnd === undefined || !this.#isOpen() || !this.#isConfirmed()) return false;
+    if (this.#runtime.atTickEnd === undefined || !this.#isOpen() || !this.#isConfirmed()) return false;
     if (this.#runtime[Internal.refuseSimulated]?.() !== undefined) return false;
     this.#slice = { endMs: clock.now() + SLICE_MS, readsLeft: SLICE_READS };
-    this.#runtime.atTurnEnd(() => (this.#slice = undefined));
+    this.#runtime.atTickEnd(() => (this.#slice = undefined));
     return true;
   }
 

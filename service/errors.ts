@@ -100,8 +100,8 @@ export class SessionExpiredError extends KvraftError {
  * The state machine applied the command, but its result is lost: it is not plain data, so it cannot be
  * encoded into a reply. Code `BAD_REPLY`.
  */
-export class LostAnswerError extends KvraftError {
-  static override kvraftName = "LostAnswerError";
+export class LostResultError extends KvraftError {
+  static override kvraftName = "LostResultError";
 
   override maybeApplied = true;
 

@@ -3,7 +3,7 @@
 // number, each chunk after its 4-byte length, and an end marker.
 //
 // Writing or restoring a large snapshot must not block the event loop, so both pause now and then. They wait with the
-// runtime's `atTurnEnd`, which calls back after the pending I/O callbacks. A runtime without it, such as a simulated
+// runtime's `atTickEnd`, which calls back after the pending I/O callbacks. A runtime without it, such as a simulated
 // one, never pauses.
 
 import {
@@ -70,7 +70,7 @@ export function joinChunks(chunks: Iterable<Uint8Array>): Uint8Array[] {
  */
 export async function* streamChunks(
   chunks: Iterable<Uint8Array>,
-  { atTurnEnd, clock }: Pick<Runtime, "atTurnEnd" | "clock">,
+  { atTickEnd, clock }: Pick<Runtime, "atTickEnd" | "clock">,
   writeBytes = WRITE_BYTES,
   isBehind = (): boolean => false,
 ): AsyncGenerator<Uint8Array> {
@@ -79,7 +79,7 @@ export async function* streamChunks(
 
   const iterator = checkChunks(chunks)[Symbol.iterator]();
   let fillingBeganAt = clock.now();
-  const hasFilledTooLong = (): boolean => atTurnEnd !== undefined && clock.now() - fillingBeganAt >= MAX_FILL_MS;
+  const hasFilledTooLong = (): boolean => atTickEnd !== undefined && clock.now() - fillingBeganAt >= MAX_FILL_MS;
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
     buffer.add(encodeLength(next.value.length));
     buffer.add(next.value);
@@ -92,9 +92,9 @@ export async function* streamChunks(
 
     // Pause before the next write: only for one turn of the event loop if the snapshot is behind, and else to throttle.
     const workedMs = clock.now() - fillingBeganAt;
-    if (atTurnEnd !== undefined && isBehind()) {
-      await new Promise<void>((resolve) => atTurnEnd(resolve));
-    } else if (atTurnEnd !== undefined && workedMs > 0) {
+    if (atTickEnd !== undefined && isBehind()) {
+      await new Promise<void>((resolve) => atTickEnd(resolve));
+    } else if (atTickEnd !== undefined && workedMs > 0) {
       await clock.sleep(Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS));
     }
     fillingBeganAt = clock.now();
@@ -177,7 +177,7 @@ function describeMistake(found: unknown): string {
  */
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
   readonly #reader: BlobReader;
-  readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock"> | undefined;
+  readonly #runtime: Pick<Runtime, "atTickEnd" | "clock"> | undefined;
   /** Throws if the heap is about to overflow. */
   #checkHeap: (() => void) | undefined;
   #isDone = false;
@@ -195,10 +195,10 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
    */
   lendsChunks = false;
 
-  constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
+  constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTickEnd" | "clock">);
   /** @internal The reader must have buffered the snapshot's first bytes. */
-  constructor(data: BlobReader, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
-  constructor(data: SnapshotBlob | BlobReader, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
+  constructor(data: BlobReader, runtime?: Pick<Runtime, "atTickEnd" | "clock">);
+  constructor(data: SnapshotBlob | BlobReader, runtime?: Pick<Runtime, "atTickEnd" | "clock">) {
     this.#reader = data instanceof BlobReader ? data : new BlobReader(data);
     this.#runtime = runtime;
     this.#sliceBegan = runtime?.clock.now() ?? 0;
@@ -244,7 +244,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
    * some are still on disk, or if reading them all at once would block the event loop.
    */
   get areMany(): boolean {
-    return !this.isBuffered || (this.#runtime?.atTurnEnd !== undefined && this.#reader.length > SMALL_SNAPSHOT_BYTES);
+    return !this.isBuffered || (this.#runtime?.atTickEnd !== undefined && this.#reader.length > SMALL_SNAPSHOT_BYTES);
   }
 
   next(): IteratorResult<Uint8Array, undefined> {
@@ -290,9 +290,9 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   /** @internal Yields to the event loop if the restore has used up its time slice. */
   async pauseIfLong(): Promise<void> {
     this.#checkHeap?.();
-    const { atTurnEnd, clock } = this.#runtime ?? {};
-    if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
-    await new Promise<void>((resolve) => atTurnEnd(resolve));
+    const { atTickEnd, clock } = this.#runtime ?? {};
+    if (atTickEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
+    await new Promise<void>((resolve) => atTickEnd(resolve));
     this.#sliceBegan = clock.now();
   }
 }

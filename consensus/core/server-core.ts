@@ -29,7 +29,7 @@ import {
   type ReplicaEvent,
   type RequestMessage,
   type ServerStatus,
-  type TransferWish,
+  type TransferOptions,
 } from "./types.js";
 
 const NO_DATA = new Uint8Array(0);
@@ -534,7 +534,7 @@ export class ServerCore<
   // comes the handover: the leader refuses writes, and tells the target to campaign once it has the whole log.
 
   /** Begins a leadership transfer, which replaces the one in progress. Without a target, the leader picks one. */
-  transfer(now: number, target?: number, options: TransferWish = {}): boolean {
+  transfer(now: number, target?: number, options: TransferOptions = {}): boolean {
     const state = this.#advanceClock(now);
     if (!state.isLeader()) return false;
 

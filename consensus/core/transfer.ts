@@ -12,7 +12,7 @@
 
 import type { ReplicaConfig } from "./config.js";
 import type { Progress } from "./progress.js";
-import type { ServerLog, TransferWish } from "./types.js";
+import type { ServerLog, TransferOptions } from "./types.js";
 
 /** The part of a leader's state that a transfer uses. */
 interface Leader {
@@ -33,7 +33,7 @@ const HANDOVER_SYNCS = 3;
 const MAX_DELAY_MS = 10_000;
 
 /** Picks the voter that should lead next: a healthy one, then a preferred one, then the one with the longest log. */
-export function pickSuccessor(leader: Leader, { among, preferred = [] }: TransferWish): Progress | undefined {
+export function pickSuccessor(leader: Leader, { among, preferred = [] }: TransferOptions): Progress | undefined {
   const { now, config } = leader;
   const active = leader.voters.filter((voter) => leader.isActive(voter));
   // The caller may restrict the choice to `among`. If it does not, or none of those is active, any active voter will
@@ -76,13 +76,13 @@ export class Transfer {
   hasToldTarget = false;
   readonly #leader: Leader;
   /** The caller's options: which successors it prefers, and whether it keeps waiting for a stalled target. */
-  readonly #options: TransferWish;
+  readonly #options: TransferOptions;
   readonly #mayChangeTarget: boolean;
   readonly #beganAt: number;
   /** The handover begins once the target has stored this index. */
   #catchUpIndex: number;
 
-  constructor(leader: Leader, target: Progress, mayChangeTarget: boolean, options: TransferWish) {
+  constructor(leader: Leader, target: Progress, mayChangeTarget: boolean, options: TransferOptions) {
     this.#leader = leader;
     this.#options = options;
     this.#mayChangeTarget = mayChangeTarget;

@@ -362,13 +362,13 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
    */
   [Internal.suspectLeader]?(now: number, leader: number, since: number): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
-  transfer(now: number, target?: number, wish?: TransferWish): boolean;
+  transfer(now: number, target?: number, options?: TransferOptions): boolean;
   /** Makes a leader a follower, and delays its next campaign by an election timeout. */
   stepDown(now: number): void;
 }
 
 /** The options of a leadership transfer: how the leader picks a target if none is named, and how long it waits. */
-export interface TransferWish {
+export interface TransferOptions {
   /** The leader picks one of these voters, unless none of them is active. */
   readonly among?: readonly number[];
   /** Of the healthy voters, the leader picks the first in this list. */

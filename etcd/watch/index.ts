@@ -135,8 +135,8 @@ class Hub implements StreamHost {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    const { atTurnEnd = queueMicrotask } = this.replica.runtime;
-    atTurnEnd(this.#work);
+    const { atTickEnd = queueMicrotask } = this.replica.runtime;
+    atTickEnd(this.#work);
   }
 
   /** The streams and the feed get a slice each, so that neither can starve the other. */

@@ -110,8 +110,8 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
   return {
     // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to
     // have no keys, so any caller would be allowed.
-    canJudge: (caller, ops = [], queries = []) => {
-      const canJudgeKeys = guard.canJudge?.(caller, ops, queries) ?? true;
+    isReady: (caller, ops = [], queries = []) => {
+      const canJudgeKeys = guard.isReady?.(caller, ops, queries) ?? true;
       if (!canJudgeKeys) return false;
       if (isCurrent()) return true;
       const involvesLease = ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease);
@@ -121,11 +121,10 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       op[0] === OpKind.revoke
         ? checkLeaseKeys(caller, op[RevokeAt.lease])
         : (guard.command(caller, op) ?? checkAttachments(caller, op)),
-    // `question` is the guard's name for the check of a query.
-    question: (caller, query) =>
+    query: (caller, query) =>
       query[0] === QueryKind.renewLease
         ? checkLeaseKeys(caller, query[RenewLeaseQueryAt.lease])
-        : guard.question(caller, query),
+        : guard.query(caller, query),
   };
 }
 

@@ -422,10 +422,9 @@ export class StreamHub implements StreamHost {
 
   #reply(stream: ServerStream, poll: Poll): void {
     // The client may have lost its rights since it subscribed, so each event is checked like a new watch of its prefix.
-    // `question` is the guard's permission check for a query.
     const checkRead = (prefix: string): string | null => {
       if (poll.caller === undefined) return null;
-      return this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null;
+      return this.#guard?.query(poll.caller, [QueryKind.changes, prefix, 0]) ?? null;
     };
     const { events, next, bytes } = stream.reply(pageBytesOf(this.store.view.maxReplyBytes), checkRead);
 
@@ -444,10 +443,10 @@ export function withStreams(guard: KvGuard): KvGuard {
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>
     query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe
       ? null
-      : guard.question(caller, [QueryKind.changes, prefixOf(query), query[SubscribeQueryAt.revision]]);
+      : guard.query(caller, [QueryKind.changes, prefixOf(query), query[SubscribeQueryAt.revision]]);
   return {
     ...guard,
-    question: (caller, query: Query | StreamQuery) =>
-      hasStreamKind(query) ? checkStream(caller, query) : guard.question(caller, query),
+    query: (caller, query: Query | StreamQuery) =>
+      hasStreamKind(query) ? checkStream(caller, query) : guard.query(caller, query),
   };
 }

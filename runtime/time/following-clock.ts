@@ -60,7 +60,7 @@ class FollowingClock implements Clock, FakeTime {
   // The work that is left before the store has settled.
   /** The number of callbacks that wait for the microtasks to finish. */
   #waitingCallbacks = 0;
-  /** The callbacks that were passed to `atTurnEnd`, and have not run yet. */
+  /** The callbacks that were passed to `atTickEnd`, and have not run yet. */
   #turnEndCallbacks: (() => void)[] = [];
   readonly #skipListeners = new Set<() => void>();
   /** Whether there was a skip of which the skip listeners have not been told yet. */
@@ -75,7 +75,7 @@ class FollowingClock implements Clock, FakeTime {
 
   constructor(real: Runtime) {
     this.realClock = real.clock;
-    this.#atRealTurnEnd = (fn) => real.atTurnEnd?.(fn);
+    this.#atRealTurnEnd = (fn) => real.atTickEnd?.(fn);
   }
 
   hasEverFollowed(): boolean {
@@ -108,7 +108,7 @@ class FollowingClock implements Clock, FakeTime {
     return sleepOn(this, ms, signal);
   }
 
-  atTurnEnd(fn: () => void): void {
+  atTickEnd(fn: () => void): void {
     const isFirst = this.#turnEndCallbacks.length === 0;
     this.#turnEndCallbacks.push(fn);
     this.#followFakeTime();
@@ -230,7 +230,7 @@ class FollowingClock implements Clock, FakeTime {
     timer.fn();
   }
 
-  /** Runs the callbacks of `atTurnEnd`. If a callback throws, the remaining ones run in the next turn. */
+  /** Runs the callbacks of `atTickEnd`. If a callback throws, the remaining ones run in the next turn. */
   readonly #endTurn = (): void => {
     let started = 0;
     try {
@@ -331,5 +331,5 @@ class FollowingClock implements Clock, FakeTime {
 export function followingRuntime(): Runtime {
   const real = realRuntime();
   const clock = new FollowingClock(real);
-  return { ...real, clock, atTurnEnd: (fn) => clock.atTurnEnd(fn), timeOfDay: () => Date.now() };
+  return { ...real, clock, atTickEnd: (fn) => clock.atTickEnd(fn), timeOfDay: () => Date.now() };
 }

@@ -60,7 +60,9 @@ export class AdminClient {
       return nodeId === undefined ? undefined : this.call(nodeId, method, args, deadline.step(leftMs));
     });
     if (reply !== undefined) return accepted(reply);
-    throw new UnavailableError(`no node has answered within ${deadline.timeoutMs} ms. ${this.#reachability.whyNot()}`);
+    throw new UnavailableError(
+      `no node has answered within ${deadline.timeoutMs} ms. ${this.#reachability.describeOutage()}`,
+    );
   }
 
   /** Returns a sample of each of these nodes: its status, or the reason why it gave none. */

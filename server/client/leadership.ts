@@ -87,7 +87,7 @@ async function findLeader(access: GroupAccess, deadline: Deadline, excludedId?: 
   if (leader !== undefined) return leader;
 
   const sought = excludedId === undefined ? "leader" : "new leader";
-  throw new UnavailableError(`no ${sought} was found in time. ${reachability.whyNot()}`);
+  throw new UnavailableError(`no ${sought} was found in time. ${reachability.describeOutage()}`);
 }
 
 function unknownGroupError(id: number, status: NodeStatus, group: string): ConfigError {

@@ -213,7 +213,7 @@ export class ClusterMembers {
     // If the call times out or is aborted, stop `run`, and throw an error that says how far the change has come.
     return withDeadline(deadline.clock, name, callOptions, run(), (makeError) => {
       call.isOver = true;
-      return makeError(call.maybeApplied, [{ server: "the cluster", said: call.state }]);
+      return makeError(call.maybeApplied, [{ server: "the cluster", reply: call.state }]);
     });
   }
 

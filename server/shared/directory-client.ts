@@ -29,7 +29,7 @@ export interface DirectoryClient extends AsyncDisposable {
   readonly backup: SharedHandle["backup"];
   ownerStatus(options: CallOptions): Promise<OwnerStatus>;
   /** Says which process does not answer. */
-  whyNot(): string;
+  describeOutage(): string;
 }
 
 /** @throws WrongDirectoryError if the directory has no store, or belongs to a cluster; the errors of `openStore` */
@@ -52,7 +52,7 @@ export async function openDirectory({ dataDir, mayCreate, warn }: DirectoryOptio
     backup,
     ownerStatus: (limits) =>
       withDeadline(runtime.clock, "status", limits, poll(runtime.clock, { intervalMs: RETRY_MS }, askOwner)),
-    whyNot: () => {
+    describeOutage: () => {
       const { name, trouble } = node.about?.() ?? {};
       return `${name}: ${trouble ?? "its disk may be slow"}`;
     },

@@ -115,7 +115,7 @@ export class SpaceGate {
    * A group calls this when a snapshot is due. It returns a promise if a compaction replaces that snapshot, and
    * undefined if the group should take the snapshot itself; see `SpaceKeeper.compactInstead`.
    */
-  compactIfTight(name: string): Promise<void> | undefined {
+  compactInstead(name: string): Promise<void> | undefined {
     const space = this.keeper.groups.find(({ group }) => group.name === name);
     return space && this.keeper.compactInstead(space);
   }

@@ -50,14 +50,14 @@ const NO_PREFIXES: readonly string[] = [];
 export class Access {
   /**
    * The hooks with which a key/value group checks each request against the caller's key prefixes. `command` (a write),
-   * `question` (a read) and `operator` (managing shards) return the reason for a denial, or null to allow the request.
+   * `query` (a read) and `operator` (managing shards) return the reason for a denial, or null to allow the request.
    */
   readonly guard: KvGuard = {
     // A user's request can be judged only once this node's replica of the users has caught up.
-    canJudge: (caller) => !isUser(caller) || this.users.isCurrent(),
+    isReady: (caller) => !isUser(caller) || this.users.isCurrent(),
     command: (caller, op) =>
       op[0] === OpKind.grant ? this.#leaseDenial(caller) : this.#denial(caller, op, touchedByWrite),
-    question: (caller, query) => this.#denial(caller, query, touchedByQuery),
+    query: (caller, query) => this.#denial(caller, query, touchedByQuery),
     // Returns the prefix under which the user may write `key`. A caller without a name may write everything, so it gets
     // the empty prefix, which matches every key.
     writablePrefix: (name, key) =>

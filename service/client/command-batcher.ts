@@ -20,7 +20,7 @@ import { decodeResult, type Result } from "../results.js";
 import { bytesOf, fail, markAsSent, settle, slotsOf, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { randomToken } from "../entries.js";
-import { LostAnswerError, SessionExpiredError } from "../errors.js";
+import { LostResultError, SessionExpiredError } from "../errors.js";
 import { Batcher, type BatcherOptions } from "./batcher.js";
 import { hasEnded, type Request } from "./request.js";
 import {
@@ -142,7 +142,7 @@ export class CommandBatcher extends Batcher {
     // If the pipeline is in use, the call need not wait for the reply to the current request.
     if (this.#isFillScheduled || !this.#pipeline.isAwaitingHead) return;
     this.#isFillScheduled = true;
-    this.atTurnEnd(this.#fillPipeline);
+    this.atTickEnd(this.#fillPipeline);
   }
 
   protected override get hasLaterRequests(): boolean {
@@ -299,7 +299,7 @@ export class CommandBatcher extends Batcher {
 
     for (const [i, result] of results.entries()) {
       if (result === null) {
-        fail(calls[i] as Call, new LostAnswerError(whyLost(reply, i)));
+        fail(calls[i] as Call, new LostResultError(whyLost(reply, i)));
       } else {
         settle(calls[i] as Call, decodeResult(result));
       }

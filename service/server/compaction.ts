@@ -178,10 +178,10 @@ export class Compaction {
     const isUnthrottled = (): boolean =>
       followsReplay || this.isInHurry || this.#gain() > UNTHROTTLE_AT * this.#writtenBytes;
 
-    // If the state machine's chunks are a point-in-time view ("stable"), they are written gradually, `pieceBytes` at a
+    // If the state machine's chunks are a point-in-time view ("stable"), they are written gradually, `chunkBytes` at a
     // time, while entries are applied. Otherwise they must all be copied now.
     const stream = machine.hasStableSnapshots
-      ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isUnthrottled)
+      ? streamChunks(chunks, this.#options.runtime, machine.chunkBytes, isUnthrottled)
       : joinChunks(chunks);
     try {
       // The log may keep some of the compacted entries for lagging followers (consensus/core/log-retention.ts).

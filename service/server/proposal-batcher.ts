@@ -26,25 +26,25 @@ interface Waiter<C> {
  * waits for the end of the turn.
  */
 export class ProposalBatcher<C, R> {
-  readonly #atTurnEnd: Runtime["atTurnEnd"];
+  readonly #atTickEnd: Runtime["atTickEnd"];
   readonly #proposer: Proposer<C, R>;
   #waiters: Waiter<C>[] = [];
   #bytes = 0;
 
-  constructor(proposer: Proposer<C, R>, atTurnEnd: Runtime["atTurnEnd"]) {
-    this.#atTurnEnd = atTurnEnd;
+  constructor(proposer: Proposer<C, R>, atTickEnd: Runtime["atTickEnd"]) {
+    this.#atTickEnd = atTickEnd;
     this.#proposer = proposer;
   }
 
   add(batch: Batch<C>): Promise<Reply> {
     // Without a way to wait for the end of the turn, batching is off.
-    if (this.#atTurnEnd === undefined) return this.#proposeAlone(batch);
+    if (this.#atTickEnd === undefined) return this.#proposeAlone(batch);
 
     const bytes = sizeOf(batch);
     if (this.#bytes + bytes > MAX_BUNDLE_BYTES) this.#flush();
     if (bytes > MAX_BUNDLE_BYTES) return this.#proposeAlone(batch);
 
-    if (this.#waiters.length === 0) this.#atTurnEnd(this.#flush);
+    if (this.#waiters.length === 0) this.#atTickEnd(this.#flush);
     this.#bytes += bytes;
     return new Promise((resolve, reject) => this.#waiters.push({ batch, resolve, reject }));
   }

@@ -48,16 +48,16 @@ export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, requ
   const { kind, calls, caller } = request;
   if (!guard || !caller) return null;
 
-  // `canJudge` takes the caller, the commands and the queries. A request has only one of the two lists.
-  const canJudge = kind === "write" ? guard.canJudge?.(caller, calls) : guard.canJudge?.(caller, [], calls);
-  if (canJudge === false) return [Status.retry, id];
+  // `isReady` takes the caller, the commands and the queries. A request has only one of the two lists.
+  const isReady = kind === "write" ? guard.isReady?.(caller, calls) : guard.isReady?.(caller, [], calls);
+  if (isReady === false) return [Status.retry, id];
 
   const denials: Denial[] = [];
   for (let index = 0; index < calls.length; index++) {
     const what = calls[index];
     if (kind === "write" && what === null) continue;
     try {
-      const why = kind === "write" ? guard.command(caller, what as C) : guard.question(caller, what as Q);
+      const why = kind === "write" ? guard.command(caller, what as C) : guard.query(caller, what as Q);
       if (why !== null) denials.push([index, why]);
     } catch (cause) {
       denials.push(denialOfThrow(index, "guard", cause));

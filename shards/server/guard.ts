@@ -40,22 +40,22 @@ export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore,
   const isRouted = <T>(what: unknown): what is Routed<T> =>
     what !== null && isShardCall(what) && what[0] === ShardKind.routed && what[RoutedAt.shard] !== MAP_SHARD;
   return {
-    canJudge: (caller, ops = [], queries = []) =>
-      plain.canJudge?.(caller, ops, queries) !== false &&
+    isReady: (caller, ops = [], queries = []) =>
+      plain.isReady?.(caller, ops, queries) !== false &&
       (ops as unknown[]).every(
-        (op) => !isRouted<WriteOp>(op) || guardOf(op).canJudge?.(caller, [op[RoutedAt.inner]]) !== false,
+        (op) => !isRouted<WriteOp>(op) || guardOf(op).isReady?.(caller, [op[RoutedAt.inner]]) !== false,
       ) &&
       (queries as unknown[]).every(
-        (query) => !isRouted<Query>(query) || guardOf(query).canJudge?.(caller, [], [query[RoutedAt.inner]]) !== false,
+        (query) => !isRouted<Query>(query) || guardOf(query).isReady?.(caller, [], [query[RoutedAt.inner]]) !== false,
       ),
     command: (caller, op: unknown) => {
       if (!isShardCall(op)) return plain.command(caller, op as WriteOp);
       return isRouted<WriteOp>(op) ? guardOf(op).command(caller, op[RoutedAt.inner]) : operator(caller);
     },
-    question: (caller, query: unknown) => {
-      if (!isShardCall(query)) return plain.question(caller, query as Query);
+    query: (caller, query: unknown) => {
+      if (!isShardCall(query)) return plain.query(caller, query as Query);
       if (query[0] === ShardKind.export || query[0] === ShardKind.claim) return operator(caller);
-      return isRouted<Query>(query) ? guardOf(query).question(caller, query[RoutedAt.inner]) : null;
+      return isRouted<Query>(query) ? guardOf(query).query(caller, query[RoutedAt.inner]) : null;
     },
   };
 }

@@ -12,7 +12,7 @@ interface Timer {
 /**
  * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a
  * backward jump it stands still until it has caught up. Each boot (one run of the machine's process) gets its own view,
- * from `beginLife`. Its timers are cancelled by `endLife`, when that boot ends.
+ * from `boot`. Its timers are cancelled by `halt`, when that boot ends.
  */
 export class MachineClock {
   readonly #simClock: Clock;
@@ -104,8 +104,8 @@ export class MachineClock {
   }
 
   /** Ends the current boot, and returns the clock for a new one. */
-  beginLife(): Clock {
-    this.endLife();
+  boot(): Clock {
+    this.halt();
     this.#floorMs = 0;
     const boot = this.#boot;
     const clock: Clock = {
@@ -120,7 +120,7 @@ export class MachineClock {
   }
 
   /** Cancels all timers of the current boot. */
-  endLife(): void {
+  halt(): void {
     this.#boot++;
     for (const timer of this.#timers) {
       timer.fn = null;

@@ -62,7 +62,7 @@ export class SimDisk {
    */
   #boot = 0;
   #operations = 0;
-  /** The value of `#operations` at which `#crash` runs, as planned by `endLifeAfter`. Infinity means never. */
+  /** The value of `#operations` at which `#crash` runs, as planned by `haltAfter`. Infinity means never. */
   #crashAtOperation = Infinity;
   #crash: () => void = () => {};
 
@@ -93,7 +93,7 @@ export class SimDisk {
    * Plans the end of the current boot: cuts the power or kills the process during the `count`-th operation from now,
    * and calls `then` afterwards.
    */
-  endLifeAfter(count: number, how: "losePower" | "killProcess", then: () => void): void {
+  haltAfter(count: number, how: "losePower" | "killProcess", then: () => void): void {
     const crash = (): void => {
       this[how]();
       then();

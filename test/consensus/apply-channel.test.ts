@@ -14,7 +14,7 @@ test("a long log is delivered in time slices, and the event loop runs between th
   // Each clock reading advances time by a millisecond.
   let now = 0;
   const clock = { ...realRuntime().clock, now: () => now++ };
-  const channel = new ApplyChannel(log, 0, { clock, atTurnEnd: (fn) => void turns.push(fn) });
+  const channel = new ApplyChannel(log, 0, { clock, atTickEnd: (fn) => void turns.push(fn) });
   const seen: number[] = [];
   const consumed = (async () => {
     for await (const { index } of channel) seen.push(index);

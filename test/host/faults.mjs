@@ -103,7 +103,7 @@ export const FAULTS = {
     const clients = [];
     await until("a refusal names the limit", () => {
       clients.push(...times(8, () => newClient()));
-      return clients.some((client) => client.whyNot().includes(`${OPEN_FILES} open files`));
+      return clients.some((client) => client.describeOutage().includes(`${OPEN_FILES} open files`));
     });
     // The sockets crowd out the clients' handshakes with node 1, so another node may be full first.
     await until("the status says that node 1 is full", async () =>

@@ -111,7 +111,7 @@ describe("only documented names are read", () => {
           runtime: spy.onRuntime(runtime),
           persister: spy.on("Storage", context.persister),
           engine: (options) => spy.on("ReplicatedLog", makeRaft(options)),
-          guard: spy.on("KvGuard", { command: () => null, question: () => null }),
+          guard: spy.on("KvGuard", { command: () => null, query: () => null }),
         }),
       );
       const ends = cluster.clientEnds().map((end) => spy.on("ClientEnd", end));

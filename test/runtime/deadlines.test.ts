@@ -6,7 +6,7 @@ import { within } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
 
-const lastReplies = [{ server: "a", said: "no reply" }];
+const lastReplies = [{ server: "a", reply: "no reply" }];
 const describeStall = () => ({ lastReplies, explanation: "The key is busy" });
 
 test("an explanation of the stall becomes part of a timeout", () =>

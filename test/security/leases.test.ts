@@ -69,7 +69,7 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
     const writers = new Set(["removed"]);
     const guard = {
       command: () => null,
-      question: () => null,
+      query: () => null,
       writers: { has: (user: string) => writers.has(user), read: async () => writers },
     };
     return withServer(

@@ -27,7 +27,7 @@ test.each([
       restore: () => {},
     };
     const { clock, random } = runtime;
-    const batching = { clock, random, atTurnEnd: (run: () => void) => void clock.setTimeout(run, 20) };
+    const batching = { clock, random, atTickEnd: (run: () => void) => void clock.setTimeout(run, 20) };
     const cluster = new ServiceCluster<ReplicatedService<number, unknown, unknown, null>>(runtime, 1, (context) =>
       startService({ ...context, name: "Large", stateMachine, maxRaftState: -1, runtime: batching, engine: makeRaft }),
     );

@@ -11,10 +11,10 @@ const bytes = Uint8Array.of(1, 2, 3);
 
 test("snapshot throttling is capped after a process pause or a disk stall", () =>
   simulate({ seed: SEED }, async ({ clock }) => {
-    const atTurnEnd = (fn: () => void): void => void clock.setTimeout(fn, 0);
+    const atTickEnd = (fn: () => void): void => void clock.setTimeout(fn, 0);
     const hour = 3_600_000;
     let pieces = 0;
-    for await (const piece of streamChunks([bytes, bytes, bytes], { clock, atTurnEnd }, 1)) {
+    for await (const piece of streamChunks([bytes, bytes, bytes], { clock, atTickEnd }, 1)) {
       expect(piece.length).toBeGreaterThan(0);
       if (pieces++ === 0) await clock.sleep(hour);
     }

@@ -106,7 +106,7 @@ async function live(
   let isOver = false;
   const end = new Promise<void>((resolve) => {
     const how = random.next() < 0.7 ? "losePower" : "killProcess";
-    disk.endLifeAfter(random.int(1, 80), how, () => {
+    disk.haltAfter(random.int(1, 80), how, () => {
       isOver = true;
       resolve();
     });

@@ -42,7 +42,7 @@ describe("on a full disk", () => {
         ];
         const saved = writes.map((each) => save(storage, each));
         await world.runtime.clock.sleep(100);
-        const died = new Promise<void>((resolve) => world.machine.endLifeAfter(operations, "losePower", resolve));
+        const died = new Promise<void>((resolve) => world.machine.haltAfter(operations, "losePower", resolve));
         storage.shrink!();
         saved.push(save(storage, change({ snapshot: snapshotAt(2) })));
         isDone = await Promise.race([Promise.all(saved).then(() => true), died.then(() => false)]);
@@ -65,7 +65,7 @@ describe("on a full disk", () => {
         world.machine.faults.capacityBytes = 2000;
         void save(storage, change({ snapshot: snapshotAt(5, 10_000), isForeign: true, cutFrom: 1, head: [7] }));
         await world.runtime.clock.sleep(100);
-        const died = new Promise<void>((resolve) => world.machine.endLifeAfter(operations, "losePower", resolve));
+        const died = new Promise<void>((resolve) => world.machine.haltAfter(operations, "losePower", resolve));
         void save(storage, write(6, "f", "g"));
         const saved = save(storage, change({ snapshot: snapshotAt(6) }));
         isDone = await Promise.race([saved.then(() => true), died.then(() => false)]);
@@ -123,7 +123,7 @@ describe("on a slow disk", () => {
       await inWorld(async (world) => {
         const storage = await world.open();
         await save(storage, write(1, "a"));
-        const died = new Promise<void>((resolve) => world.machine.endLifeAfter(operations, "losePower", resolve));
+        const died = new Promise<void>((resolve) => world.machine.haltAfter(operations, "losePower", resolve));
         acknowledged = 0;
         const saved = queueInstallations(storage, 3).map((each) => each.then(() => acknowledged++));
         await Promise.race([Promise.all(saved), died]);

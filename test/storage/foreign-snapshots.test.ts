@@ -41,7 +41,7 @@ test.each(["losePower", "killProcess"] as const)(
         const storage = await world.open();
         await save(storage, { ...write(1, "a"), head: [4] });
         const hasCrashed = await new Promise<boolean>((resolve) => {
-          world.machine.endLifeAfter(operations, how, () => resolve(true));
+          world.machine.haltAfter(operations, how, () => resolve(true));
           storage.write(change({ head: [10], snapshot: snapshotAt(5), isForeign: true, cutFrom: 6 }), () =>
             resolve(false),
           );

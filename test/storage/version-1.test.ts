@@ -67,7 +67,7 @@ function crashAt(operation: number, how: "losePower" | "killProcess"): Promise<b
     const machine = new SimDisk(runtime, { latencyMs: [0.1, 1], blockBytes: 256 });
     await putOldFiles(machine);
     const hasCrashed = await new Promise<boolean>((resolve) => {
-      machine.endLifeAfter(operation, how, () => resolve(true));
+      machine.haltAfter(operation, how, () => resolve(true));
       void open(machine, runtime).then(() => resolve(false));
     });
     machine.killProcess();

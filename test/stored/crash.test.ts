@@ -32,7 +32,7 @@ function crashAt(image: Image, operation: number): Promise<void> {
     let crashes = 0;
     const plan = (machine: StoredMachine): void => {
       const losesPower = random.next() < 0.75;
-      machine.disk.endLifeAfter(operation, losesPower ? "losePower" : "killProcess", () => {
+      machine.disk.haltAfter(operation, losesPower ? "losePower" : "killProcess", () => {
         crashes++;
         machine.crash(losesPower);
         clock.setTimeout(() => machine.start(), RESTART_MS);
@@ -45,7 +45,7 @@ function crashAt(image: Image, operation: number): Promise<void> {
     expect(crashes, `crashes at operation ${operation}`).toBeGreaterThan(0);
 
     // A machine that needs fewer operations would crash during the check.
-    for (const { disk } of world.machines) disk.endLifeAfter(Infinity, "killProcess", () => {});
+    for (const { disk } of world.machines) disk.haltAfter(Infinity, "killProcess", () => {});
     await world.until(() => world.machines.every(({ isUpgraded }) => isUpgraded));
     await expectAnswers(world).catch((error: Error) => {
       throw Object.assign(error, { message: `after a crash at operation ${operation}: ${error.message}` });

@@ -7,7 +7,7 @@ import { FrameDecoder } from "../../transport/framing/frames.js";
 import { Outbox } from "../../transport/framing/outbox.js";
 import { SEED } from "../harness/runner/depth.js";
 
-const atTurnEnd = realRuntime().atTurnEnd!;
+const atTickEnd = realRuntime().atTickEnd!;
 
 const turn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
@@ -70,7 +70,7 @@ describe("frames", () => {
 describe("outbox", () => {
   test("all frames of one tick go out in one write", async () => {
     const sink = new Sink();
-    const outbox = new Outbox(sink, atTurnEnd, () => {});
+    const outbox = new Outbox(sink, atTickEnd, () => {});
     for (let id = 0; id < 1000; id++) {
       if (id % 100 === 50) await Promise.resolve();
       outbox.add(6, id, Buffer.from("route"), Buffer.alloc(id === 500 ? 50_000 : 100));
@@ -90,7 +90,7 @@ describe("outbox", () => {
   test("under backpressure frames are queued, counted and kept in order", async () => {
     const sink = new Sink();
     sink.isHolding = true;
-    const outbox = new Outbox(sink, atTurnEnd, () => {});
+    const outbox = new Outbox(sink, atTickEnd, () => {});
     sink.on("drain", () => outbox.flush());
     for (let id = 0; id < 40; id++) outbox.add(6, id, null, Buffer.alloc(50_000));
     await turn();

@@ -87,17 +87,18 @@ function clientOf(endpoint: Endpoint, access: StoreAccess, args: readonly unknow
     await Promise.all(clerks.map((clerk) => clerk[Symbol.asyncDispose]()));
     endpoint.keepAlive(client, false);
   };
-  const whyNot = (): string => (access.servers().some(Boolean) ? "" : "no server of the simulated cluster answers");
+  const describeOutage = (): string =>
+    access.servers().some(Boolean) ? "" : "no server of the simulated cluster answers";
   const client = {
     clerk: makeClerk(),
     nodes: access.servers().map((_, index) => index + 1),
     makeClerk,
-    whyNot,
+    describeOutage,
     ready: async (limits: { timeoutMs?: number } = {}): Promise<void> => {
       checkOptions("ready", limits, ["timeoutMs"]);
       const polling = { intervalMs: READY_POLL_MS, timeoutMs: limits.timeoutMs ?? READY_TIMEOUT_MS };
-      const isReady = await poll(access.runtime.clock, polling, () => whyNot() === "");
-      if (!isReady) throw new server.UnavailableError(`no node can be reached. ${whyNot()}`);
+      const isReady = await poll(access.runtime.clock, polling, () => describeOutage() === "");
+      if (!isReady) throw new server.UnavailableError(`no node can be reached. ${describeOutage()}`);
     },
     status: async () => access.servers().map(sampleOf),
     close,

@@ -21,7 +21,7 @@ const LINGER_MS = 1000;
 /** After reading this many bytes, a connection yields to other connections and timers. Node alone would read 2 MB. */
 const YIELD_BYTES = 256 << 10;
 
-/** `Runtime.atTurnEnd` runs a function at the end of the event-loop tick. If it is missing, a microtask stands in. */
+/** `Runtime.atTickEnd` runs a function at the end of the event-loop tick. If it is missing, a microtask stands in. */
 const RESOLVED = Promise.resolve();
 const inMicrotask = (fn: () => void): void => void RESOLVED.then(fn);
 
@@ -114,13 +114,13 @@ export class Channel {
   #queueCharge = new BufferCharge(UNCOUNTED);
 
   constructor(socket: Socket, owner: ChannelOwner, runtime: Runtime, maxFrameBytes: number, coalesce: boolean) {
-    const { clock, atTurnEnd = inMicrotask } = runtime;
+    const { clock, atTickEnd = inMicrotask } = runtime;
     this.#socket = socket;
     this.#owner = owner;
     this.#clock = clock;
-    this.#atTickEnd = atTurnEnd;
+    this.#atTickEnd = atTickEnd;
     this.#decoder = new FrameDecoder(maxFrameBytes);
-    this.#outbox = new Outbox(socket, coalesce ? atTurnEnd : null, () => this.#onFlushed());
+    this.#outbox = new Outbox(socket, coalesce ? atTickEnd : null, () => this.#onFlushed());
     this.#receivedAtMs = this.#drainedAtMs = clock.now();
 
     socket.on("data", this.#onData);

@@ -63,7 +63,7 @@ class Node extends Machine {
 
 async function putsPerSecond(simulation: SimRuntime, groups: number, clients: number): Promise<number> {
   const { clock, random } = simulation;
-  const runtime = { clock, random, atTurnEnd: (run: () => void): void => void clock.setTimeout(run, 0) };
+  const runtime = { clock, random, atTickEnd: (run: () => void): void => void clock.setTimeout(run, 0) };
   const servers = NODES * (groups + 1);
   const network = new LinkNetwork(simulation, { conditions: MODEL.conditions });
   const context = { runtime: simulation, network, servers, disk: MODEL.disk, processor: MODEL.processor };

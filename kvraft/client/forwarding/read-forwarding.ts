@@ -54,7 +54,7 @@ export class ReadForwarder implements QueryForwarder {
       clock,
       largeKeys: new KeySet(),
       // The runtime's hook runs a function at the end of this event-loop tick. It has nothing to do with `Turns`.
-      defer: runtime.atTurnEnd ?? runInMicrotask,
+      defer: runtime.atTickEnd ?? runInMicrotask,
       inTurn: (run) => this.#turns.schedule(run),
     });
   }

@@ -101,7 +101,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
    * This causes no rebuild. But if such a leaf is rebuilt, it gives items away, because it would otherwise run out of
    * room again very soon.
    */
-  get isFull(): boolean {
+  get isNearlyFull(): boolean {
     return this.load > (PAGE_BYTES + NEW_LEAF_LOAD) / 2;
   }
 

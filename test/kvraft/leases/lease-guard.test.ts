@@ -22,7 +22,7 @@ function scene() {
     state.checks++;
     return touchedByWrite(op).write.find((key) => writablePrefix(name, key) === undefined) ?? null;
   };
-  const guard = withLeases({ command, question: () => null, writablePrefix }, store, () => state.isCurrent);
+  const guard = withLeases({ command, query: () => null, writablePrefix }, store, () => state.isCurrent);
   store.apply(withOwners([[OpKind.grant, 7, 1000]], A)[0]!, BY);
   return { store, state, guard };
 }
@@ -30,18 +30,18 @@ function scene() {
 test("a keep-alive takes one check for each prefix, and still finds a single foreign key", () => {
   const { store, state, guard } = scene();
   for (let i = 0; i < 1000; i++) store.apply([OpKind.put, `${"az"[i % 2]}/${i}`, "", 7], BY);
-  expect([guard.question(A, KEEP), state.checks]).toEqual([null, 2]);
-  expect(guard.question(B, KEEP)).toEqual(FOREIGN);
+  expect([guard.query(A, KEEP), state.checks]).toEqual([null, 2]);
+  expect(guard.query(B, KEEP)).toEqual(FOREIGN);
   store.apply([OpKind.put, "m", "", 7], BY);
-  expect([guard.question(A, KEEP), guard.command(A, [OpKind.revoke, 7])]).toEqual([FOREIGN, FOREIGN]);
+  expect([guard.query(A, KEEP), guard.command(A, [OpKind.revoke, 7])]).toEqual([FOREIGN, FOREIGN]);
 });
 
 test("prefixes that are not ASCII cover their keys, and no others", () => {
   const { store, state, guard } = scene();
   for (const key of ["é/1", "é/2", "\uffee/1", "\uffee/2", "😀", "😁"]) store.apply([OpKind.put, key, "", 7], BY);
-  expect([guard.question(A, KEEP), state.checks]).toEqual([null, 4]);
+  expect([guard.query(A, KEEP), state.checks]).toEqual([null, 4]);
   store.apply([OpKind.put, "\ufffd", "", 7], BY);
-  expect(guard.question(A, KEEP)).toEqual(FOREIGN);
+  expect(guard.query(A, KEEP)).toEqual(FOREIGN);
 });
 
 test("the owner of a lease survives a renewal and a snapshot, and no client can name one", async () => {
@@ -76,6 +76,6 @@ test("a leader that has not caught up authorizes nothing that depends on a lease
   state.isCurrent = false;
   const attach = [OpKind.put, "b/1", "", 7] as const;
   const ops: WriteOp[] = [[OpKind.revoke, 7], attach, [OpKind.transaction, [], [], [attach]], [OpKind.put, "b/1", ""]];
-  expect(ops.map((op) => guard.canJudge?.(B, [op]))).toEqual([false, false, false, true]);
-  expect([KEEP, "b/1"].map((query) => guard.canJudge?.(B, [], [query]))).toEqual([false, true]);
+  expect(ops.map((op) => guard.isReady?.(B, [op]))).toEqual([false, false, false, true]);
+  expect([KEEP, "b/1"].map((query) => guard.isReady?.(B, [], [query]))).toEqual([false, true]);
 });

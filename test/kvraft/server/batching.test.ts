@@ -12,7 +12,7 @@ const TOKEN = "t".repeat(22);
 
 /** The labs' runtime has no end-of-tick hook, and handles each message separately. This adds the hook. */
 function withTickEnd({ clock, random }: Runtime): Runtime {
-  return { clock, random, atTurnEnd: (fn) => void clock.setTimeout(fn, 0) };
+  return { clock, random, atTickEnd: (fn) => void clock.setTimeout(fn, 0) };
 }
 
 /** Starts three servers and opens three sessions. `append` sends the first request of one to the leader. */

@@ -153,7 +153,7 @@ class RegisterWorld {
     const crash = (): void => {
       if (machine.boot === boot) this.#crash(machine, power);
     };
-    machine.disk.endLifeAfter(random.int(1, 6), "killProcess", crash);
+    machine.disk.haltAfter(random.int(1, 6), "killProcess", crash);
     await this.#runtime.clock.sleep(100);
     crash();
   }

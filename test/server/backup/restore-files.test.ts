@@ -167,7 +167,7 @@ test(
     const seen = new Set<string>();
     for (let count = 1; ; count++) {
       const { sim, disk: first } = worldOf(runtime);
-      const crashed = new Promise<null>((resolve) => sim.endLifeAfter(count, "losePower", () => resolve(null)));
+      const crashed = new Promise<null>((resolve) => sim.haltAfter(count, "losePower", () => resolve(null)));
       if ((await Promise.race([crashed, restore(backup, { dataDir: "/data", runtime, disk: first })])) !== null) break;
       const options = { dataDir: "/data", runtime, disk: sim.mount() };
       const hasFiles = (await allFiles(options.disk)).some((file) => !file.endsWith(".tmp"));
@@ -221,7 +221,7 @@ test(
   inWorld(async ({ runtime, disk: first, sim }) => {
     const backup = await backupOf();
     await restore(backup, { dataDir: "/data", runtime, disk: first });
-    const crashed = new Promise<void>((resolve) => sim.endLifeAfter(12, "losePower", () => resolve()));
+    const crashed = new Promise<void>((resolve) => sim.haltAfter(12, "losePower", () => resolve()));
     await Promise.race([crashed, restore(backup, { dataDir: "/data", nodes: "2=b:7001", runtime, disk: first })]);
     const disk = sim.mount();
     expect(Buffer.from(await disk.read("/data/node-2/node.json")).toString()).toContain("unfinished");

@@ -48,7 +48,7 @@ test("connect takes an address, or finds one as the command line does, and names
   }
 
   await using lost = connect(`127.0.0.1:${node.httpAddress?.port}`, { ...options, connectTimeoutMs: 0 });
-  await vi.waitUntil(() => lost.whyNot().includes("this is an HTTP port"), { timeout: 30_000, interval: 5 });
+  await vi.waitUntil(() => lost.describeOutage().includes("this is an HTTP port"), { timeout: 30_000, interval: 5 });
   await expect(lost.clerk.get("k")).rejects.toMatchObject({ code: "UNAVAILABLE" });
 });
 

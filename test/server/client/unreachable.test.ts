@@ -23,11 +23,11 @@ test("a timeout lists the nodes that were tried and the last reply of each", asy
   await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
   const lastReplies = nodes.addresses.map(({ id, port }) => ({
     server: `node ${id} (127.0.0.1:${port})`,
-    said: id === 1 ? "knows no leader" : `cannot connect: connect ECONNREFUSED 127.0.0.1:${port}`,
+    reply: id === 1 ? "knows no leader" : `cannot connect: connect ECONNREFUSED 127.0.0.1:${port}`,
   }));
   const error = await errorOf(client.clerk.put("k", "v", { timeoutMs: 500 }));
   expect(error).toMatchObject({ code: "TIMEOUT", lastReplies });
-  const words = lastReplies.map(({ server, said }) => `${server}: ${said}`).join("; ");
+  const words = lastReplies.map(({ server, reply }) => `${server}: ${reply}`).join("; ");
   expect((error as Error).message).toBe(`put did not finish within 500 ms. ${words}`);
 });
 

@@ -18,7 +18,7 @@ import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 /** Only a runtime whose ticks end has local reads. */
 const withTicks = (runtime: Runtime): Runtime => ({
   ...runtime,
-  atTurnEnd: (fn) => void runtime.clock.setTimeout(fn, 0),
+  atTickEnd: (fn) => void runtime.clock.setTimeout(fn, 0),
   timeOfDay: () => 1.9e12 + runtime.clock.now(),
 });
 
@@ -128,7 +128,7 @@ test("a local read is left to the usual path while the state is half changed, no
     const raft = { getState: () => ({ isLeader: true, term: 0 }) };
     const host = { prepare: () => changes.prepared ?? null, answer: () => null };
     const kv = { isReadable: true, group: {}, versions: { cluster: 4 }, [HANDLERS]: { host }, ...changes.kv };
-    const runtime = { clock: { now: () => 0 }, atTurnEnd: () => {} };
+    const runtime = { clock: { now: () => 0 }, atTickEnd: () => {} };
     return new LocalReads({ raft, failure: null, ...changes, kv }, runtime, () => changes.isOpen ?? true).answer(query);
   };
   const reverse: Query = [QueryKind.list, "", "", "", 0, false, 0, 1];

@@ -51,7 +51,7 @@ test.each(ENGINE_NAMES)(
         await node.clerk.put("k", "v");
         await node.clerk.put("brief", "v", { ttlMs: 1000 });
         const group = node.groupOf("kv");
-        const runtime = { ...cluster.runtime, atTurnEnd: (run) => void clock.setTimeout(run, 0) };
+        const runtime = { ...cluster.runtime, atTickEnd: (run) => void clock.setTimeout(run, 0) };
         const services = withDirectReads(usual, new LocalReads(group, runtime, () => true), 1);
         const ask = services.accept(`kv/${KV_SERVICE}.Ask`) as Handler;
         void ask([["k"], false]);
@@ -75,7 +75,7 @@ test("a guest's read is answered at once, if it is well-formed and the owner may
       const node = await cluster.start(1);
       await node.clerk.put("k", "v");
       const group = node.groupOf("kv");
-      const runtime = { ...cluster.runtime, atTurnEnd: (run) => void clock.setTimeout(run, 0) };
+      const runtime = { ...cluster.runtime, atTickEnd: (run) => void clock.setTimeout(run, 0) };
       const services = withDirectReads(usual, new LocalReads(group, runtime, () => true), 1);
       const ask = services.accept(`kv/${KV_SERVICE}.Ask`) as Handler;
       expect(ask([["k"], false]), "before a read barrier").toBe("the usual way");

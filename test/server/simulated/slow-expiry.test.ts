@@ -105,9 +105,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   test("only the reads of an overdue key wait in an embedded store", () =>
     simulate({ seed: SEED, limitMs: 600_000 }, async (simulated) => {
       const { clock } = simulated;
-      // The direct read path needs `atTurnEnd`.
-      const atTurnEnd = (run) => void clock.setTimeout(run, 0);
-      const runtime = { ...simulated, atTurnEnd, timeOfDay: () => 1.9e12 + clock.now() };
+      // The direct read path needs `atTickEnd`.
+      const atTickEnd = (run) => void clock.setTimeout(run, 0);
+      const runtime = { ...simulated, atTickEnd, timeOfDay: () => 1.9e12 + clock.now() };
       let hungUntil = 0;
       const disk = new SimDisk(runtime, { latency: () => Math.max(0, hungUntil - clock.now()) }).mount();
       await using store = await openStore({ dataDir: "/data", disk, engine, runtime });

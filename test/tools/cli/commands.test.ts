@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 
 import { RELEASE } from "../../../server/config/release.js";
-import { type NodeAnswer, startNode } from "../../../server/index.js";
+import { type StatusSample, startNode } from "../../../server/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import type { LoadFigures } from "../../../tools/cli/cluster/load.js";
 import { UNCREATABLE } from "../../harness/platform.js";
@@ -197,7 +197,7 @@ describe("commands against a cluster", () => {
     expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
     const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
     expect(without.code).toBe(1);
-    const answers = JSON.parse(without.out) as NodeAnswer[];
+    const answers = JSON.parse(without.out) as StatusSample[];
     expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
     expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
 

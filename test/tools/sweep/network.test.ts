@@ -206,7 +206,7 @@ describe("the link network", () => {
 describe("a machine's clock", () => {
   const at = (runtime: SimRuntime) => {
     const machine = new MachineClock(runtime.clock, (act) => act());
-    return { machine, clock: machine.beginLife() };
+    return { machine, clock: machine.boot() };
   };
 
   test("runs at its own rate, and timers follow it", () =>
@@ -243,7 +243,7 @@ describe("a machine's clock", () => {
       const { machine, clock } = at(runtime);
       const rung: string[] = [];
       clock.setTimeout(() => void rung.push("old"), 10);
-      const next = machine.beginLife();
+      const next = machine.boot();
       clock.setTimeout(() => void rung.push("dead"), 10);
       next.setTimeout(() => void rung.push("new"), 10);
       await runtime.clock.sleep(50);

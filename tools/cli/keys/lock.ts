@@ -93,7 +93,7 @@ export function lockCommands(program: Command, outside: Outside): void {
 
 /** Says why the cluster does not reply. All nodes may be connected and still have no leader. */
 const reasonOf = (client: StoreContext["client"]): string =>
-  client.whyNot() || 'no leader replied; see "kvraft status"';
+  client.describeOutage() || 'no leader replied; see "kvraft status"';
 
 /** Returns the lock's holder. @throws TimeoutError if the cluster does not reply within --timeout. */
 async function holderOf({ client, limits }: StoreContext, name: string, signal?: AbortSignal): Promise<Holder | null> {

@@ -51,7 +51,7 @@ export class HookWatch {
   /** Disarms all hooks, including those that are waiting for a disk operation. */
   stop(): void {
     this.#armed.clear();
-    for (const { disk } of this.#sim.cluster.machines) disk.endLifeAfter(Infinity, "killProcess", () => {});
+    for (const { disk } of this.#sim.cluster.machines) disk.haltAfter(Infinity, "killProcess", () => {});
   }
 
   #observer(wanted: ReadonlySet<HookName>): ClusterObserver {
@@ -148,7 +148,7 @@ export class HookWatch {
     if (!isOnDisk || fault.count === 0) return this.#strike(number, fault, machine);
     const { boot } = machine;
     // For these hooks, `count` is the number of disk operations before the crash.
-    machine.disk.endLifeAfter(fault.count, "killProcess", () => {
+    machine.disk.haltAfter(fault.count, "killProcess", () => {
       if (machine.boot === boot) this.#strike(number, fault, machine);
     });
   }

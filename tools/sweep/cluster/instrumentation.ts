@@ -173,8 +173,8 @@ export function watchState(
     get hasStableSnapshots() {
       return state.hasStableSnapshots ?? false;
     },
-    // The server gathers chunks until it has `pieceBytes`. With 1, it writes each chunk alone, as for a large snapshot.
-    ...(snapshotPartMs > 0 && { pieceBytes: 1 }),
+    // The server gathers chunks until it has `chunkBytes`. With 1, it writes each chunk alone, as for a large snapshot.
+    ...(snapshotPartMs > 0 && { chunkBytes: 1 }),
     restore: (parts, at) => {
       snapshotInProgress?.beforeChange();
       index = at;

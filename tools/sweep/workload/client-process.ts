@@ -45,7 +45,7 @@ export class ClientProcess {
       this.#end = resolve;
     });
     this.boot++;
-    const clock = this.#machineClock.beginLife();
+    const clock = this.#machineClock.boot();
     const runtime = { clock, random: forkRandom(this.#random, `life ${this.boot}`), ...this.#wallClock };
     this.runtime = runtime;
     const { cluster, program, sharding } = this.#sim;

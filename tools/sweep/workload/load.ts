@@ -183,7 +183,7 @@ class Client {
     this.#machineClock = new MachineClock(sim.clock, (fire) => fire());
     this.#process = load.nextProcess();
     // Each run of the client's program gets a new clock, which ends the timers of the previous run.
-    this.#clock = this.#machineClock.beginLife();
+    this.#clock = this.#machineClock.boot();
     this.#makeClerks();
   }
 
@@ -235,7 +235,7 @@ class Client {
   /** Abandons this client and starts a new one. Its operations in flight may or may not take effect. */
   #renew(): void {
     this.#host.crash();
-    this.#clock = this.#machineClock.beginLife();
+    this.#clock = this.#machineClock.boot();
     for (const call of this.#invoked) if (!call.isEnded) this.#end(call, "info");
     this.#invoked = [];
     this.#pipelined = [];

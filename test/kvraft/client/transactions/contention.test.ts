@@ -136,7 +136,7 @@ describe("transactions that contend for a key", () => {
       const server = oneServer(runtime, {
         guard: {
           command: (_, op) => judge(touchedByWrite(op)),
-          question: (_, query) => judge(touchedByQuery(query)),
+          query: (_, query) => judge(touchedByQuery(query)),
         },
       });
       const { fairWaits } = await contend(

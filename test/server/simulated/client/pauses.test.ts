@@ -62,7 +62,7 @@ const CALLS: Record<string, (client: KvClient) => Promise<unknown>> = {
   "shards.where": (client) => refused("NOT_SHARDED", client.shards.where("k")),
 };
 /** These need no answer from a node. */
-const LOCAL = ["nodes", "whyNot", "close", "clerk.close"];
+const LOCAL = ["nodes", "describeOutage", "close", "clerk.close"];
 const INTERNAL = [
   "statusOfAll",
   ...["readable", "isOperator", "read", "addRetiredKeys", "apply"].map((name) => `users.${name}`),
@@ -197,7 +197,7 @@ test("a later request of users.set has 5 s for connecting again and for its repl
     for (const link of toEast) link.heal();
     await nodes.sleep(4000);
     onTimeout(() => {
-      if (client.whyNot() === "") for (const link of toMap) link.cut();
+      if (client.describeOutage() === "") for (const link of toMap) link.cut();
     });
     await nodes.start([1]);
     expect(await failure).toMatch(/^no answer within [1-3]?\d{3} ms/);
@@ -230,7 +230,7 @@ test("a pause during a slow DNS lookup does not count either", () =>
     new NameServer(cluster.cluster.network).outcomeOf = () => ({ delayMs: 7000 });
     const { client, pause } = pausable(cluster);
     await Promise.all([pause(60_000), client.ready()]);
-    expect(client.whyNot()).toBe("");
+    expect(client.describeOutage()).toBe("");
   }));
 
 test.each([0, 60_000])("with a pause of %i ms, a cluster that is down is unreachable after 5 s of running", (ms) =>

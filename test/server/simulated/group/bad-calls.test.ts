@@ -207,7 +207,7 @@ test.each(["leader", "follower"])("the %s's own client takes a command of any nu
 test("a guard that throws denies only that call", () => {
   const check = (_caller, call) => (throwIf(call, "guard"), null);
   const request = { kind: "write", calls: [{}, { fault: "guard" }, {}], caller: { name: "ada" } };
-  const [, , denials] = authorize(1, { command: check, question: check }, request);
+  const [, , denials] = authorize(1, { command: check, query: check }, request);
   expect(denials).toEqual([[1, expect.stringContaining("a bug in guard"), "HANDLER_FAILED"]]);
 });
 

@@ -127,7 +127,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
           // Each life lasts one disk operation longer than the one before.
           for (let operations = 1; ; operations++) {
             let isDead = false;
-            net.machine(2).disk.endLifeAfter(operations, "losePower", () => (isDead = true));
+            net.machine(2).disk.haltAfter(operations, "losePower", () => (isDead = true));
             void net.start(2);
             await net.until(() => isDead || net.machine(2).node?.status().isAdmitted === true);
             net.crash(2, true);

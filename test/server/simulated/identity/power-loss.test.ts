@@ -34,7 +34,7 @@ test("a log counts as complete after a power loss at any moment, also between tw
         }
       };
       const ended = new Promise<void>((resolve) => {
-        disk.endLifeAfter(operation, "losePower", () => {
+        disk.haltAfter(operation, "losePower", () => {
           lives++;
           resolve();
         });
@@ -55,7 +55,7 @@ test("a node that loses power at any moment of its first start can restart and j
       async (cluster) => {
         const machine = cluster.machine(1);
         // The first disk operation is the read at startup.
-        machine.disk.endLifeAfter(operation, "losePower", () => {
+        machine.disk.haltAfter(operation, "losePower", () => {
           lives++;
           machine.crash(true);
         });
@@ -86,7 +86,7 @@ test("a node that loses its power at any moment of a later start finds its log a
         await clerk.put("k", "v");
         const machine = cluster.machine(1);
         cluster.crash(1, true);
-        machine.disk.endLifeAfter(operation, "losePower", () => {
+        machine.disk.haltAfter(operation, "losePower", () => {
           lives++;
           machine.crash(true);
         });

@@ -34,7 +34,7 @@ test.each(["raft", "paxos"] as const)("clients of one address outlive every node
       await cluster.until(() => seen.length >= 3);
       expect(seen).toEqual(["2", "23", "234"]);
       expect(lock.signal.aborted).toBe(false);
-      expect([idle.nodes, idle.whyNot()]).toEqual([[3], ""]);
+      expect([idle.nodes, idle.describeOutage()]).toEqual([[3], ""]);
     },
     { nodes: 1, spares: 2, settings: { engine } },
   ),

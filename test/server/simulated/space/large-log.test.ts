@@ -43,7 +43,7 @@ class Probe {
     };
     const observer = { begins: ({ log }) => (this.log = log), stepped() {}, released() {} };
     const engine = (make) => (options) => make({ ...options, observer });
-    const state = (inner) => Object.assign(inner, { pieceBytes: 1 });
+    const state = (inner) => Object.assign(inner, { chunkBytes: 1 });
     return { watch: (group) => (group === "kv" ? { storage, engine, state } : undefined) };
   }
 

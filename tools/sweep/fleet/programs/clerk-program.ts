@@ -60,8 +60,8 @@ export class ClerkProgram extends Program {
     void this.#client.close();
   }
 
-  protected override whyNot(): string {
-    return this.#client.whyNot();
+  protected override describeOutage(): string {
+    return this.#client.describeOutage();
   }
 
   #addresses(random: Random): string[] {

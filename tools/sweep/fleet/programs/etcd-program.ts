@@ -37,7 +37,7 @@ export class EtcdProgram extends Program {
     this.loop(() => this.#round());
   }
 
-  protected override whyNot(): string {
+  protected override describeOutage(): string {
     return this.#lastProblem;
   }
 

@@ -40,7 +40,7 @@ export abstract class Program {
 
   /** Describes what keeps the program from being served since `sinceMs`, or returns null. */
   problemSince(sinceMs: number): string | null {
-    return this.servedAtMs >= sinceMs ? null : `${this.name} still waits; ${this.whyNot()}`;
+    return this.servedAtMs >= sinceMs ? null : `${this.name} still waits; ${this.describeOutage()}`;
   }
 
   stop(): void {
@@ -74,7 +74,7 @@ export abstract class Program {
   }
 
   /** Describes why the program's calls do not succeed, for the message of a violation. */
-  protected abstract whyNot(): string;
+  protected abstract describeOutage(): string;
 
   /**
    * Whether a write sent at `sinceMs` may be refused for lack of space. That takes a cluster in which no majority has

@@ -45,7 +45,7 @@ export const fillDisks: Step = {
     const client = fleet.connect(store.home, { connectTimeoutMs: Infinity });
     const { clerk } = client;
     const within = <T>(what: string, work: Promise<T>): Promise<T> =>
-      fleet.within("spaceReturns", () => `${what} has not finished; ${client.whyNot()}`, work);
+      fleet.within("spaceReturns", () => `${what} has not finished; ${client.describeOutage()}`, work);
 
     // Overwrite one key, retrying each refused put. The log outgrows the disk, while the state does not.
     for (let i = 0; i < VALUES; i++) await fleet.until("spaceReturns", () => refusalOf(clerk, `${FOLDER}same`));

@@ -67,6 +67,10 @@ async function awaitService(fleet: Fleet, site: Site, cause: string): Promise<vo
     // The applications' prefix is "p", so these folders begin with "probe". There is one in each shard.
     foldersOf(store, `${APP_PREFIX}robe`).map((folder) => client.clerk.put(`${folder}/key`, "")),
   );
-  await fleet.within("spareVoters", () => `${cause}, and a new client is not served; ${client.whyNot()}`, writes);
+  await fleet.within(
+    "spareVoters",
+    () => `${cause}, and a new client is not served; ${client.describeOutage()}`,
+    writes,
+  );
   void client.close();
 }
