@@ -24,7 +24,7 @@ import { entryPoints, PROGRAMS } from "./package-layout.mjs";
 
 /** The sources and one output of each page, by the name of the bundler's configuration. */
 const PAGES = [
-  { name: "inspector", from: ["tools/inspector/page"], to: "dist/tools/inspector/page.html" },
+  { name: "visualizer", from: ["tools/visualizer/page"], to: "dist/tools/visualizer/page.html" },
   { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/monitoring/page.html" },
 ];
 /**

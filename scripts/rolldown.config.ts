@@ -23,7 +23,7 @@ import { rewrite } from "./rewrite.js";
 const slashed = (path: string): string => path.replaceAll("\\", "/");
 
 const root = slashed(fileURLToPath(new URL("../", import.meta.url)));
-const page = `${root}tools/inspector/page/`;
+const page = `${root}tools/visualizer/page/`;
 const shims = `${page}shims/`;
 
 /** Browser replacements for the Node modules that the simulation imports. */
@@ -87,7 +87,7 @@ function writePage(folder: string, styles: readonly string[], exportName?: strin
 
 /** The visualizer: one HTML file with its style and script, and a placeholder for a record. */
 export const input = {
-  input: "tools/inspector/page/main.ts",
+  input: "tools/visualizer/page/main.ts",
   platform: "browser",
   // Parts of Node that the page never calls.
   shimMissingExports: true,
@@ -102,7 +102,7 @@ export const input = {
 } satisfies InputOptions;
 
 export const output = {
-  dir: "dist/tools/inspector",
+  dir: "dist/tools/visualizer",
   entryFileNames: "page.js",
   format: "iife",
   minify: true,
@@ -240,4 +240,4 @@ const cjs = defineConfig({
 });
 
 /** `build.mjs` picks these by name. */
-export default { inspector: { ...input, output }, dashboard, esm, cjs };
+export default { visualizer: { ...input, output }, dashboard, esm, cjs };

@@ -1,5 +1,5 @@
 // Formats the store's log entries, queries and results as short strings, such as `put a "1"`. A recorded run keeps
-// these strings, and the inspector (the HTML page that shows the run) displays them.
+// these strings, and the visualizer (the HTML page that shows the run) displays them.
 
 import { decode } from "../../runtime/index.js";
 import {

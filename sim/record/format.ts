@@ -1,6 +1,6 @@
-// The JSON format of a recorded simulation. `RunRecorder` writes it, and the inspector (the HTML page that shows a run)
-// reads it. To keep a record small, events are stored as columns, and each string is stored once: a "text" in an event
-// is an index into `texts`. Begin with `RunRecord`.
+// The JSON format of a recorded simulation. `RunRecorder` writes it, and the visualizer (the HTML page that shows a
+// run) reads it. To keep a record small, events are stored as columns, and each string is stored once: a "text" in an
+// event is an index into `texts`. Begin with `RunRecord`.
 
 import { errorWithCode } from "../../runtime/index.js";
 
@@ -130,7 +130,7 @@ export const RoleCode = { follower: 0, precandidate: 1, candidate: 2, leader: 3 
 /** The events in the life of a program. A recorded run stores one as its index in this list. */
 export const PROGRAM_EVENTS = ["start", "signal", "exit"] as const;
 
-/** What the inspector shows of a shard, as one server knows it. A recorded run follows only a single shard. */
+/** What the visualizer shows of a shard, as one server knows it. A recorded run follows only a single shard. */
 export interface ShardFigures {
   /**
    * On a server of a replica group, this is "arriving", "serving", "frozen" or "gone". On a server of the shard map, it
@@ -246,7 +246,7 @@ export interface IllegalOperation {
   readonly text: string;
 }
 
-/** A whole run as plain JSON. Written by `RunRecorder`, read by the inspector. */
+/** A whole run as plain JSON. Written by `RunRecorder`, read by the visualizer. */
 export interface RunRecord {
   /** @internal */
   readonly format: typeof RECORD_FORMAT;

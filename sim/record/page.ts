@@ -1,11 +1,12 @@
-// Embeds a recorded run in the inspector: a self-contained HTML page (tools/inspector) that shows the run in a browser.
+// Embeds a recorded run in the visualizer: a self-contained HTML page (tools/visualizer) that shows the run in a
+// browser.
 
 import { readFileSync } from "node:fs";
 
 import { errorWithCode } from "../../runtime/index.js";
 import type { RunRecord } from "./format.js";
 
-/** Thrown if the inspector page has not been built. Code `NO_INSPECTOR`. */
+/** Thrown if the visualizer page has not been built. Code `NO_INSPECTOR`. */
 export class InspectorMissingError extends errorWithCode("NO_INSPECTOR") {
   static kvraftName = "InspectorMissingError";
 }
@@ -23,7 +24,7 @@ export function inspectorHtml(record: RunRecord, template?: string): string {
 }
 
 /**
- * Returns the inspector page with `content` embedded.
+ * Returns the visualizer page with `content` embedded.
  *
  * @throws InspectorMissingError if the default template has not been built.
  */
@@ -39,10 +40,10 @@ export function pageWith(content: object, template: string = builtTemplate()): s
 /** In a built package the page lies beside `sim/`; the sources find it where the build puts it. */
 function builtTemplate(): string {
   try {
-    return readFileSync(new URL("../../tools/inspector/page.html", import.meta.url), "utf8");
+    return readFileSync(new URL("../../tools/visualizer/page.html", import.meta.url), "utf8");
   } catch {
     try {
-      return readFileSync(new URL("../../dist/tools/inspector/page.html", import.meta.url), "utf8");
+      return readFileSync(new URL("../../dist/tools/visualizer/page.html", import.meta.url), "utf8");
     } catch (error) {
       throw missing(error);
     }
@@ -51,5 +52,5 @@ function builtTemplate(): string {
 
 function missing(cause: unknown): InspectorMissingError {
   const remedy = "in a clone, run `node scripts/build.mjs` first; if you bundle your tests, mark kvraft as external";
-  return new InspectorMissingError(`the inspector's page is not built, or was left out; ${remedy}`, { cause });
+  return new InspectorMissingError(`the visualizer's page is not built, or was left out; ${remedy}`, { cause });
 }

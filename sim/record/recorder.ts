@@ -1,5 +1,5 @@
 // Collects the events of a simulated run (messages, server states, client calls and faults) in the format of format.ts.
-// The inspector, an HTML page, shows the record. An actor is a server or a client, identified by a number.
+// The visualizer, an HTML page, shows the record. An actor is a server or a client, identified by a number.
 //
 // A server's state is stored as `StepData`, whose keys are single letters to keep the record small. The methods marked
 // as internal serve only kvraft's own test harnesses.
@@ -28,7 +28,7 @@ import { StoreReplica } from "./store-replica.js";
 import { messageContent, messageKind } from "./wire.js";
 import { describeEntry, LONGEST_VALUE, type KvEntry } from "./describe.js";
 
-/** The options for recording a simulated run, so that the inspector can show it. */
+/** The options for recording a simulated run, so that the visualizer can show it. */
 export interface RecorderOptions {
   readonly title: string;
   readonly servers: number;
@@ -36,7 +36,7 @@ export interface RecorderOptions {
   readonly seed?: number;
   /** The command that replays the run. */
   readonly replay?: string;
-  /** The run's plan, which lets the inspector replay the run with changes. */
+  /** The run's plan, which lets the visualizer replay the run with changes. */
   readonly plan?: unknown;
   /** Formats a log command. By default commands are treated as the store's, and the store's content is shown too. */
   readonly describe?: (command: unknown) => string;
@@ -58,7 +58,7 @@ export interface RecordEnding {
 }
 
 /**
- * The part of a server's Raft state that the inspector shows. The recorder stores only the changes since the previous
+ * The part of a server's Raft state that the visualizer shows. The recorder stores only the changes since the previous
  * step.
  */
 export interface ServerFigures {

@@ -37,7 +37,7 @@ export interface Tools {
   /** Overrides each mutant's seed budget for the sweep. */
   readonly seeds: number | undefined;
   readonly firstSeed: number;
-  /** The directory for an inspector page of each mutant that the sweep catches, and the page template. */
+  /** The directory for a visualizer page of each mutant that the sweep catches, and the page template. */
   readonly pages?: { readonly folder: string; readonly template: string } | undefined;
 }
 
@@ -138,7 +138,7 @@ const FOLDERS = [
   "tools/labs",
   "tools/sweep",
   "tools/timeout",
-  "tools/inspector",
+  "tools/visualizer",
   "test/storage",
   "test/paxos/registers-sweep",
   "test/harness/labs",

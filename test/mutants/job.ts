@@ -29,7 +29,7 @@ export interface SweepJob {
   readonly steps?: readonly StepKind[] | undefined;
   readonly firstSeed: number;
   readonly runs: number;
-  /** Write the run that shows the bug, as a page of the inspector. */
+  /** Write the run that shows the bug, as a page of the visualizer. */
   readonly page?: Page | undefined;
 }
 

@@ -22,7 +22,7 @@ Injects each known bug into a copy of the code, and verifies that the checks cat
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget
   --from SEED  first seed of the sweep (default 1)
-  --pages DIR  write an inspector page for each mutant that the sweep catches (after npm run build)
+  --pages DIR  write a visualizer page for each mutant that the sweep catches (after npm run build)
   --json FILE  also write the results to FILE (default build/mutants.json)
 Exit code 1 if a mutant does not compile, has no check or survives one, or if a check also fails without the bug.`;
 
@@ -151,8 +151,8 @@ async function run(): Promise<boolean> {
 }
 
 function preparePages(folder: string): { folder: string; template: string } {
-  const template = join(root, "dist/tools/inspector/page.html");
-  if (!existsSync(template)) quit("--pages needs the inspector's page: run npm run build first");
+  const template = join(root, "dist/tools/visualizer/page.html");
+  if (!existsSync(template)) quit("--pages needs the visualizer's page: run npm run build first");
   mkdirSync(folder, { recursive: true });
   return { folder: resolve(folder), template: readFileSync(template, "utf8") };
 }

@@ -2,7 +2,7 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 
-import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
+import { inspectorHtml, recordPlan } from "../../tools/visualizer/index.js";
 import { checkFleetPlan, generateFleetPlan, runFleet } from "../../tools/sweep/fleet/index.js";
 import { checkPlan, generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
 import { checkPlanRun, planOf } from "../../tools/sweep/runner/index.js";

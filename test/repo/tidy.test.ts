@@ -102,9 +102,9 @@ describe("tidy rules", () => {
   });
 
   test("testing/ may import nothing of tools/", () => {
-    const files = { "testing/a.ts": 'import "../tools/inspector/index.js";', "tools/inspector/index.ts": "" };
+    const files = { "testing/a.ts": 'import "../tools/visualizer/index.js";', "tools/visualizer/index.ts": "" };
     expect(layerProblems(parseTree(files))).toEqual([
-      "testing/a.ts:1: testing/ must not import tools/inspector/ (tools/inspector/index.ts)",
+      "testing/a.ts:1: testing/ must not import tools/visualizer/ (tools/visualizer/index.ts)",
     ]);
   });
 

@@ -1,6 +1,6 @@
 import { parseOptions, type DemoOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
-import { parseScript } from "../../tools/inspector/index.js";
+import { parseScript } from "../../tools/visualizer/index.js";
 import { TRANSIENT_FAULTS } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
 

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 
 import { describe, expect, test } from "vitest";
 
-import { parseScript } from "../../tools/inspector/index.js";
+import { parseScript } from "../../tools/visualizer/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
 import { ESC, optionsOf, parse, play, playText, STORY } from "./demo-runs.js";
 
@@ -132,7 +132,7 @@ describe("demo: a script", () => {
     expect(printed).toMatch(/c0 → S\d {2}read y\n[^]*c0 → S\d {2}get x; read x; get y\n/);
   });
 
-  test("a Paxos leader has a ballot, written as in the inspector", async () => {
+  test("a Paxos leader has a ballot, written as in the visualizer", async () => {
     const { printed } = await playText("engine paxos\nc0 puts x a");
     expect(printed).toMatch(/S(\d) leads ballot \d\.\1\n[^]*won by S\d in ballot \d\.\d\n/);
   });

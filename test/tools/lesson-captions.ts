@@ -1,9 +1,9 @@
 import { expect } from "vitest";
 
-import { messageGist } from "../../tools/inspector/page/message-text.js";
-import type { Message, Run } from "../../tools/inspector/page/run.js";
-import { entryLabel, messageLabel } from "../../tools/inspector/page/stage/labels.js";
-import { standingOf, States, type ServerState } from "../../tools/inspector/page/state.js";
+import { messageGist } from "../../tools/visualizer/page/message-text.js";
+import type { Message, Run } from "../../tools/visualizer/page/run.js";
+import { entryLabel, messageLabel } from "../../tools/visualizer/page/stage/labels.js";
+import { standingOf, States, type ServerState } from "../../tools/visualizer/page/state.js";
 
 const FOLLOWER = 0;
 const CANDIDATE = 2;

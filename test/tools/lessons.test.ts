@@ -16,12 +16,12 @@ import {
   rehearse,
   reportLesson,
   runStagePlan,
-} from "../../tools/inspector/index.js";
-import type { Lesson } from "../../tools/inspector/index.js";
-import { requireStops } from "../../tools/inspector/lesson.js";
-import { SCRIPT_EVENTS } from "../../tools/inspector/script-events.js";
-import { MOMENTS } from "../../tools/inspector/moments.js";
-import { Run } from "../../tools/inspector/page/run.js";
+} from "../../tools/visualizer/index.js";
+import type { Lesson } from "../../tools/visualizer/index.js";
+import { requireStops } from "../../tools/visualizer/lesson.js";
+import { SCRIPT_EVENTS } from "../../tools/visualizer/script-events.js";
+import { MOMENTS } from "../../tools/visualizer/moments.js";
+import { Run } from "../../tools/visualizer/page/run.js";
 import { CAPTIONS, Picture } from "./lesson-captions.js";
 
 /** Runs a variant of a lesson's plan, and checks that each step still shows what its caption says. */

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { contentOf, servePage } from "../../tools/cli/play.js";
-import { lessonNames } from "../../tools/inspector/index.js";
+import { lessonNames } from "../../tools/visualizer/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 
 test("the page has all lessons, introductory ones first, and opens the requested one", () => {

@@ -1,4 +1,4 @@
-// `kvraft play`, which serves the visualizer (tools/inspector) on loopback, or writes it as one HTML file. The page
+// `kvraft play`, which serves the visualizer (tools/visualizer) on loopback, or writes it as one HTML file. The page
 // runs a simulated cluster in the browser. A lesson is a scripted run with explanations.
 
 import { createServer, type Server } from "node:http";
@@ -7,7 +7,7 @@ import { basename } from "node:path";
 
 import type { Command } from "commander";
 
-import { lessonNames, readLesson, reportLesson, stageHtml, writeText, type StageContent } from "../inspector/index.js";
+import { lessonNames, readLesson, reportLesson, stageHtml, writeText, type StageContent } from "../visualizer/index.js";
 import { InvalidArgumentError, nonEmpty, setting, integer, boolean } from "../../runtime/index.js";
 import { ListenError } from "../../transport/index.js";
 import { addCommand, readFlags } from "./command.js";

@@ -1,6 +1,6 @@
 // The SVG line charts of the dashboard, the status page that a node serves.
 
-import { el } from "../inspector/page/dom.js";
+import { el } from "../visualizer/page/dom.js";
 
 export interface Line {
   readonly name: string;

@@ -7,7 +7,7 @@
 // - A scripted run plays a file of timed events that the user has written. The log shows the calls of that script.
 
 import { counted } from "../../runtime/index.js";
-import { termNumber, type CallStep } from "../inspector/index.js";
+import { termNumber, type CallStep } from "../visualizer/index.js";
 import {
   describeAction,
   describeChange,

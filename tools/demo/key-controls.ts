@@ -1,6 +1,6 @@
 // The keyboard commands with which the user of the demo crashes, isolates and heals the simulated servers.
 
-import { leaderOf } from "../inspector/index.js";
+import { leaderOf } from "../visualizer/index.js";
 import type { ServerView, ClusterAction } from "../sweep/index.js";
 import { USER_KEY } from "./event-log.js";
 

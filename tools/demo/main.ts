@@ -3,7 +3,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { checkWritable, inspectorHtml, writeText } from "../inspector/index.js";
+import { checkWritable, inspectorHtml, writeText } from "../visualizer/index.js";
 import type { Outside } from "./display.js";
 import { parseOptions, UsageExit, type DemoOptions } from "./options.js";
 import { runDemo } from "./run.js";

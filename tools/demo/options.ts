@@ -5,7 +5,7 @@ import { homedir } from "node:os";
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 
 import { integer, KvraftError, setting } from "../../runtime/index.js";
-import { readScript, type ScriptPlan } from "../inspector/index.js";
+import { readScript, type ScriptPlan } from "../visualizer/index.js";
 import { TRANSIENT_FAULTS, type FaultKind } from "../sweep/index.js";
 import { KEY_ACTIONS, isKeyAction, STEP_MS, type KeyPress } from "./key-controls.js";
 

@@ -2,7 +2,7 @@
 // and prints the summary and the command that repeats the run.
 
 import { InvalidArgumentError, shellWord } from "../../runtime/index.js";
-import { narrateCalls, planOfScript, recordPlan } from "../inspector/index.js";
+import { narrateCalls, planOfScript, recordPlan } from "../visualizer/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
 import { TRANSIENT_FAULTS, runPlan, type Plan } from "../sweep/index.js";
 import { lastScreen, NEXT } from "./ending.js";

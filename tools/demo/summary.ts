@@ -3,7 +3,7 @@
 
 import { counted, seconds } from "../../runtime/index.js";
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
-import { leaderOf } from "../inspector/index.js";
+import { leaderOf } from "../visualizer/index.js";
 import { describeViolation, INVARIANTS, type FaultKind, type Outcome } from "../sweep/index.js";
 import { type EventLog, type InjectedFault } from "./event-log.js";
 

@@ -2,7 +2,7 @@
 // the faults, the throughput and the latest events. display.ts writes those lines to the terminal.
 
 import { counted, seconds } from "../../runtime/index.js";
-import { termNumber } from "../inspector/index.js";
+import { termNumber } from "../visualizer/index.js";
 import type { ServerView } from "../sweep/index.js";
 import { BUCKET_MS, type EventLog, type DemoEvent } from "./event-log.js";
 import { CLERK_KEY } from "./followed-clerk.js";

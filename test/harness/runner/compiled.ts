@@ -14,7 +14,7 @@ export default function setup(): void {
 
 /** A lab runs without the setup, and needs a build only for the page of a failure. Any earlier build will do. */
 export function ensurePageIsBuilt(): void {
-  if (!existsSync(`${root}dist/tools/inspector/page.html`)) build();
+  if (!existsSync(`${root}dist/tools/visualizer/page.html`)) build();
 }
 
 function build(): void {

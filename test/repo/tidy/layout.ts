@@ -39,7 +39,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "etcd",
     "shards",
   ],
-  "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "sim/output", "tools/sweep"],
+  "tools/visualizer": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "sim/output", "tools/sweep"],
   "testing/network": ["runtime", "sim"],
   "testing/services": ["", "runtime", "kvraft", "adapters", "sim", "server", "testing/network"],
   testing: [
@@ -68,7 +68,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shards",
     "sim",
     "tools/sweep",
-    "tools/inspector",
+    "tools/visualizer",
   ],
   "tools/sweep/runner": ["sim", "tools/timeout", "tools/sweep", "tools/sweep/nodes", "tools/sweep/fleet"],
   etcd: ["runtime", "labrpc", "transport", "consensus", "service", "kvraft"],
@@ -85,9 +85,9 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "kvraft",
     "storage",
   ],
-  /** The live page that a node serves; it looks like the inspector's. */
+  /** The live page that a node serves; it looks like the visualizer's. */
   scripts: [],
-  "tools/dashboard": ["server", "tools/inspector"],
+  "tools/dashboard": ["server", "tools/visualizer"],
   /** Whole nodes in virtual time. */
   "tools/sweep/nodes": ["runtime", "consensus", "service", "kvraft", "sim", "tools/sweep", "server"],
   /** Several clusters of whole nodes, with an operator and programs. */
@@ -104,7 +104,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/sweep",
     "tools/sweep/nodes",
   ],
-  "tools/demo": ["runtime", "service", "sim", "tools/sweep", "tools/inspector"],
+  "tools/demo": ["runtime", "service", "sim", "tools/sweep", "tools/visualizer"],
   "tools/cli": [
     "runtime",
     "labrpc",
@@ -117,7 +117,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/sweep",
     "tools/sweep/runner",
     "tools/sweep/fleet",
-    "tools/inspector",
+    "tools/visualizer",
     "tools/labs",
     "server",
   ],

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { nearest } from "../../../runtime/index.js";
-import { readScript } from "../../../tools/inspector/index.js";
+import { readScript } from "../../../tools/visualizer/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 import {

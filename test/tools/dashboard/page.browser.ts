@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 
 import { TestNodes } from "../../harness/process/nodes.js";
-import { Chromium } from "../inspector/browser.js";
+import { Chromium } from "../visualizer/browser.js";
 
 test("the status page shows the nodes of a running cluster, and then that one is down", async () => {
   const chromium = await Chromium.start();

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from "vitest";
 
 import { gradeJunit } from "../../../tools/cli/grade-formats.js";
-import { Chromium } from "../inspector/browser.js";
+import { Chromium } from "../visualizer/browser.js";
 
 // Node has no XML parser.
 test("an XML parser reads junit.xml, whatever a hand-in is called or has thrown", async () => {

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
-import { lastApplied } from "../../../tools/inspector/page/panels/applied.js";
-import { roleName } from "../../../tools/inspector/page/format.js";
-import { classOf, fieldOf } from "../../../tools/inspector/page/message-text.js";
-import { Run } from "../../../tools/inspector/page/run.js";
-import { States } from "../../../tools/inspector/page/state.js";
+import { lastApplied } from "../../../tools/visualizer/page/panels/applied.js";
+import { roleName } from "../../../tools/visualizer/page/format.js";
+import { classOf, fieldOf } from "../../../tools/visualizer/page/message-text.js";
+import { Run } from "../../../tools/visualizer/page/run.js";
+import { States } from "../../../tools/visualizer/page/state.js";
 import { makeService, type RaftOptions } from "../../../tools/labs/index.js";
 import type { Lab } from "../../../tools/labs/lab.js";
 import { recordOf } from "../../../tools/labs/reports/recording.js";

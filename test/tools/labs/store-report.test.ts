@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import { makeClerk as makeShippedClerk, Persister, Network, Server, simulate, startKVServer } from "../../../index.js";
-import { lastApplied } from "../../../tools/inspector/page/panels/applied.js";
-import { Run } from "../../../tools/inspector/page/run.js";
+import { lastApplied } from "../../../tools/visualizer/page/panels/applied.js";
+import { Run } from "../../../tools/visualizer/page/run.js";
 import { ClerkLink } from "../../../tools/labs/clusters/clerk-link.js";
 import { defaultPoints, pointsOf } from "../../../tools/labs/grading/points.js";
 import type { Lab } from "../../../tools/labs/lab.js";

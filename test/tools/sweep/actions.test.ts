@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { recordPlan } from "../../../tools/inspector/index.js";
+import { recordPlan } from "../../../tools/visualizer/index.js";
 import {
   type Action,
   checkPlan,

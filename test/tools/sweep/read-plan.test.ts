@@ -86,7 +86,7 @@ test("a hold in a saved plan is ignored if it holds no server, and refused other
 });
 
 describe("plans that are accepted", () => {
-  test("a plan from the inspector's fork, with each kind of change, which also runs", async () => {
+  test("a plan from the visualizer's fork, with each kind of change, which also runs", async () => {
     const plan = { ...generatePlan(3), interventions };
     expect(problemOf(written(plan))).toBeNull();
     expect((await runPlan(plan)).violation).toBeNull();

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { describePlan } from "../../../tools/cli/sweep/format.js";
-import { recordPlan } from "../../../tools/inspector/index.js";
+import { recordPlan } from "../../../tools/visualizer/index.js";
 import {
   checkPlan,
   generatePlan,
@@ -43,7 +43,7 @@ describe("scale loads", () => {
     }
   });
 
-  test("the inspector shows the clients of a load", { tags: "slow" }, async () => {
+  test("the visualizer shows the clients of a load", { tags: "slow" }, async () => {
     const plan = { ...generatePlan(SEED, "raft", "watched"), faults: [], chaosMs: 100 };
     const { outcome, record } = await recordPlan(plan);
     expect(outcome.violation).toBeNull();
@@ -103,7 +103,7 @@ describe("scale loads", () => {
     }
   });
 
-  test("the inspector describes etcd's commands", { tags: "slow" }, async () => {
+  test("the visualizer describes etcd's commands", { tags: "slow" }, async () => {
     const { outcome, record } = await recordPlan({ ...generatePlan(SEED, "raft", "etcd"), faults: [] });
     expect(outcome.violation).toBeNull();
     expect(JSON.stringify(record)).toMatch(/compare ~[^"]*: put ~/);

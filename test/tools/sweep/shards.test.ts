@@ -11,7 +11,7 @@ import { Usage } from "../../../shards/server/usage.js";
 import { quietConditions } from "../../../sim/internal.js";
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
-import { recordLines, recordPlan } from "../../../tools/inspector/index.js";
+import { recordLines, recordPlan } from "../../../tools/visualizer/index.js";
 import {
   checkPlan,
   ENGINE_NAMES,

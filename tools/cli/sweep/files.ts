@@ -7,7 +7,7 @@ import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
 import { readTextFile } from "../../../runtime/input/files.js";
 import { parseJson } from "../../../runtime/input/json.js";
 import { nodeDisk } from "../../../storage/index.js";
-import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
+import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../visualizer/index.js";
 import { checkPlan, type Outcome, type Plan } from "../../sweep/index.js";
 import { planOf, programOf, STUCK, type PlanKind } from "../../sweep/runner/index.js";
 import { modesOf, replayCommand } from "./format.js";
@@ -130,7 +130,7 @@ export function writePlan(file: string, { about, ...plan }: Pick<Plan, "about" |
   writeText(file, `{\n${lines.join(",\n")}\n}\n`);
 }
 
-/** Runs the plan once more and writes the inspector's page of it. */
+/** Runs the plan once more and writes the visualizer's page of it. */
 export async function writePage(file: string, plan: Plan, replay: string): Promise<void> {
   const program = await programOf(plan);
   const { record } = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });

@@ -3,7 +3,7 @@
 // that page shows only one cluster.
 
 import { InvalidArgumentError } from "../../../runtime/index.js";
-import { checkWritable, writeText } from "../../inspector/index.js";
+import { checkWritable, writeText } from "../../visualizer/index.js";
 import { checkFleetPlan, describeFleet, FEATURES, generateFleetPlan, isSupported } from "../../sweep/fleet/index.js";
 import { pairName, runFleet, type Feature, type FleetPlan } from "../../sweep/fleet/index.js";
 import type { EngineName } from "../../sweep/index.js";

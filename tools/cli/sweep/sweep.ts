@@ -26,7 +26,7 @@ import {
 import { readTextFile } from "../../../runtime/input/files.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import type { Resolved } from "../../../runtime/index.js";
-import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
+import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../visualizer/index.js";
 import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../../sweep/index.js";
 import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, SWEEP_MODES } from "../../sweep/runner/index.js";
 import { addCommand, readFlags } from "../command.js";

@@ -1,5 +1,5 @@
 // Converts the lab tester's journal (event log) of a failed run into a `RunRecord`, which the visualizer in
-// tools/inspector shows as a web page.
+// tools/visualizer shows as a web page.
 
 import { RemoteError, type ObservedCall } from "../../../labrpc/internal.js";
 import { decode, getOrMake } from "../../../runtime/index.js";
@@ -38,7 +38,7 @@ export interface Ending {
   readonly error?: unknown;
 }
 
-/** The journal of a failed run as the inspector shows it. */
+/** The journal of a failed run as the visualizer shows it. */
 export function recordOf(journal: Journal, { title, seed, replay, text, error }: Ending): RunRecord {
   const clients = journal.facts.map((fact) =>
     "call" in fact && pathOf(fact.call).isClient ? pathOf(fact.call).from : -1,

@@ -4,7 +4,7 @@
 import { join } from "node:path";
 
 import { shellWord } from "../../../runtime/index.js";
-import { writeInspector } from "../../inspector/index.js";
+import { writeInspector } from "../../visualizer/index.js";
 import type { Journal } from "../journal/journal.js";
 import { recordOf } from "../reports/recording.js";
 import { explain, gistOf, messageOf } from "../report.js";

@@ -92,7 +92,7 @@ export class TestProcess {
 }
 
 /**
- * Returns this process's flags for a test process. With `--inspect`, this process gives up the inspector's port,
+ * Returns this process's flags for a test process. With `--inspect`, this process gives up the visualizer's port,
  * because the code to debug runs in the test process. Hand-ins run side by side, and get no inspector.
  */
 function inheritedFlags(isGraded: boolean): string[] {

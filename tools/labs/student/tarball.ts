@@ -21,7 +21,7 @@ const PACKED = [
   "README.md",
   "kvraft.cjs",
   "dist/bundle",
-  "dist/tools/inspector/page.html",
+  "dist/tools/visualizer/page.html",
   "docs",
   "examples/lessons",
   "tools/labs/project",

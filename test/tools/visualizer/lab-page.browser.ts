@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { makeRaft } from "../../../examples/minimal/raft.js";
 import { inspectorHtml } from "../../../sim/internal.js";
-import { termColor, themeOf } from "../../../tools/inspector/page/theme.js";
+import { termColor, themeOf } from "../../../tools/visualizer/page/theme.js";
 import type { Lab } from "../../../tools/labs/lab.js";
 import { recordOf } from "../../../tools/labs/reports/recording.js";
 import { runTest } from "../../../tools/labs/run.js";

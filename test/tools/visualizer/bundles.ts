@@ -40,7 +40,9 @@ async function inFolder<T>(make: (folder: string) => Promise<T>): Promise<T> {
 
 let unedited: Promise<string> | undefined;
 
-/** The inspector's page without a record, as the build makes it; with `edits` its simulation is that of broken code. */
+/**
+ * The visualizer's page without a record, as the build makes it; with `edits` its simulation is that of broken code.
+ */
 export function buildPage(edits: readonly Edit[] = []): Promise<string> {
   return edits.length === 0 ? (unedited ??= bundlePage([])) : bundlePage(edits);
 }
@@ -54,13 +56,13 @@ function bundlePage(edits: readonly Edit[]): Promise<string> {
   });
 }
 
-/** The module `tools/inspector/recording.ts` for Node, made of the same broken code. */
+/** The module `tools/visualizer/recording.ts` for Node, made of the same broken code. */
 export function buildRecording(
   edits: readonly Edit[],
-): Promise<typeof import("../../../tools/inspector/recording.js")> {
+): Promise<typeof import("../../../tools/visualizer/recording.js")> {
   return inFolder(async (dir) => {
     const bundle = await rolldown({
-      input: `${root}tools/inspector/recording.ts`,
+      input: `${root}tools/visualizer/recording.ts`,
       cwd: root,
       platform: "node",
       logLevel: "silent",

@@ -12,16 +12,16 @@ import type { KvEntry } from "../../../sim/record/describe.js";
 import { Interner } from "../../../sim/record/interner.js";
 import { StoreReplica } from "../../../sim/record/store-replica.js";
 import * as disk from "../../../storage/node-disk.js";
-import { inspectorHtml, InspectorMissingError, recordPlan } from "../../../tools/inspector/index.js";
-import { chainOf } from "../../../tools/inspector/page/causal.js";
-import { eventText } from "../../../tools/inspector/page/event-text.js";
-import { outcomeOf } from "../../../tools/inspector/page/message-text.js";
-import { Run } from "../../../tools/inspector/page/run.js";
-import { Buffer as PageBuffer } from "../../../tools/inspector/page/shims/buffer.js";
-import * as pageGuard from "../../../tools/inspector/page/shims/guard.js";
-import * as pageDisk from "../../../tools/inspector/page/shims/node-disk.js";
-import { crc32 as pageCrc32 } from "../../../tools/inspector/page/shims/zlib.js";
-import { States } from "../../../tools/inspector/page/state.js";
+import { inspectorHtml, InspectorMissingError, recordPlan } from "../../../tools/visualizer/index.js";
+import { chainOf } from "../../../tools/visualizer/page/causal.js";
+import { eventText } from "../../../tools/visualizer/page/event-text.js";
+import { outcomeOf } from "../../../tools/visualizer/page/message-text.js";
+import { Run } from "../../../tools/visualizer/page/run.js";
+import { Buffer as PageBuffer } from "../../../tools/visualizer/page/shims/buffer.js";
+import * as pageGuard from "../../../tools/visualizer/page/shims/guard.js";
+import * as pageDisk from "../../../tools/visualizer/page/shims/node-disk.js";
+import { crc32 as pageCrc32 } from "../../../tools/visualizer/page/shims/zlib.js";
+import { States } from "../../../tools/visualizer/page/state.js";
 import { type ClusterObserver, ENGINE_NAMES, generatePlan, runPlan } from "../../../tools/sweep/index.js";
 import { SEED, seedsOf } from "../../harness/runner/depth.js";
 import { longRecord, smallRecord } from "./records.js";
@@ -196,7 +196,7 @@ describe("the page's polyfills for Node APIs", () => {
   });
 
   test("tasks run in their order, each after all promises have settled", async () => {
-    const { setImmediate: pageImmediate } = await import("../../../tools/inspector/page/shims/globals.js");
+    const { setImmediate: pageImmediate } = await import("../../../tools/visualizer/page/shims/globals.js");
     const order: string[] = [];
     await new Promise<void>((resolve) => {
       pageImmediate(() => {

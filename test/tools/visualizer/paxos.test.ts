@@ -2,11 +2,11 @@
 
 import { beforeAll, describe, expect, test } from "vitest";
 
-import { recordPlan } from "../../../tools/inspector/index.js";
-import { chainOf } from "../../../tools/inspector/page/causal.js";
-import { Run } from "../../../tools/inspector/page/run.js";
-import { eventText } from "../../../tools/inspector/page/event-text.js";
-import { classOf, messageGist, messageParts } from "../../../tools/inspector/page/message-text.js";
+import { recordPlan } from "../../../tools/visualizer/index.js";
+import { chainOf } from "../../../tools/visualizer/page/causal.js";
+import { Run } from "../../../tools/visualizer/page/run.js";
+import { eventText } from "../../../tools/visualizer/page/event-text.js";
+import { classOf, messageGist, messageParts } from "../../../tools/visualizer/page/message-text.js";
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { storedSeed } from "../../harness/runner/depth.js";

@@ -5,7 +5,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { checkRecord } from "../../../sim/internal.js";
 import { parseOptions } from "../../../tools/demo/options.js";
 import { runDemo } from "../../../tools/demo/run.js";
-import { inspectorHtml } from "../../../tools/inspector/index.js";
+import { inspectorHtml } from "../../../tools/visualizer/index.js";
 import { checkPlan } from "../../../tools/sweep/index.js";
 import { FakeOutside } from "../../harness/process/fake-outside.js";
 import { buildPage } from "./bundles.js";

@@ -2,7 +2,7 @@
 import type { Locator } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
-import { lessonNames, readLesson, stageHtml } from "../../../tools/inspector/index.js";
+import { lessonNames, readLesson, stageHtml } from "../../../tools/visualizer/index.js";
 import { Chromium, drawn } from "./browser.js";
 import { buildPage } from "./bundles.js";
 

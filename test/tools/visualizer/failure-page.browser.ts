@@ -6,8 +6,8 @@ import { checkLinearizable, clientActor, inspectorHtml, RunRecorder, type RunRec
 import type { SimulatedCluster } from "../../../testing/index.js";
 import { settingsOf } from "../../../testing/options.js";
 import { runOnce } from "../../../testing/run.js";
-import { Run } from "../../../tools/inspector/page/run.js";
-import { Visible } from "../../../tools/inspector/page/timeline/visible.js";
+import { Run } from "../../../tools/visualizer/page/run.js";
+import { Visible } from "../../../tools/visualizer/page/timeline/visible.js";
 import { failureOf, recordOf, sleep, writeProgram } from "../../testing/helpers.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";

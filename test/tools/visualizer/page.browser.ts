@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import type { Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
-import { inspectorHtml, recordPlan, type RecordedRun } from "../../../tools/inspector/index.js";
+import { inspectorHtml, recordPlan, type RecordedRun } from "../../../tools/visualizer/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { runSavedTest } from "../sweep/saved-test.js";

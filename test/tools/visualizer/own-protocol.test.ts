@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { recordLines } from "../../../tools/inspector/index.js";
+import { recordLines } from "../../../tools/visualizer/index.js";
 import { makeService } from "../../../labrpc/index.js";
 import { HistoryRecorder, RunRecorder, simulate, startCluster, type RunRecord } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";

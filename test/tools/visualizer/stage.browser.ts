@@ -2,7 +2,7 @@
 import type { Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
-import { inspectorHtml, lessonNames, readLesson, recordPlan, stageHtml } from "../../../tools/inspector/index.js";
+import { inspectorHtml, lessonNames, readLesson, recordPlan, stageHtml } from "../../../tools/visualizer/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
@@ -317,7 +317,7 @@ describe("the live visualizer", () => {
   });
 });
 
-test("in the inspector a dialog takes all keys, and Escape closes it wherever the focus is", async () => {
+test("in the visualizer a dialog takes all keys, and Escape closes it wherever the focus is", async () => {
   const { record } = await recordPlan(generatePlan(3));
   const { page } = await chromium.open(inspectorHtml(record, template));
   const place = page.locator("#place");
