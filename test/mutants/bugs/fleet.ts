@@ -147,7 +147,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-copy-is-a-witness",
     bug: "a wrong replica and its copy outvote the right one",
-    edits: [["service/features.ts", "independentWitnesses: 4", "independentWitnesses: Infinity"]],
+    edits: [["server/group/comparer.ts", "found.isConclusive ?", "true ?"]],
     scenario: "fleet",
     steps: ["diverge"],
     sweep: 60,
@@ -155,7 +155,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-move-not-confirmed",
     bug: "a move publishes what one replica has sent",
-    edits: [["service/features.ts", "confirmedMoves: 4", "confirmedMoves: Infinity"]],
+    edits: [["shards/server/host.ts", "return needsVote ?", "return needsVote && false ?"]],
     scenario: "fleet",
     steps: ["diverge"],
     sweep: 100,

@@ -107,12 +107,6 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     sweep: 40,
   },
   {
-    name: "batch-copies-before-its-version",
-    bug: "a callback's batch copies its results while a server of cluster version 5 may apply the same log",
-    edits: [["service/features.ts", "copiedBatchResults: 6", "copiedBatchResults: 5"]],
-    scripts: ["test/server/mypaxos/versions.test.ts"],
-  },
-  {
     name: "version-never-rises",
     bug: "the cluster version stays at the floor although every server supports the next one",
     edits: [["service/server/upgrader.ts", "mayChooseCluster = haveAllAnswered ||", "mayChooseCluster = false ||"]],
