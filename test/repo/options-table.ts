@@ -275,7 +275,11 @@ export const EXEMPT: readonly string[] = [
   "SimulatedService.exited",
   "SimulatedService.listening",
   // Only a node calls these.
+  "Identity.advance",
+  "KvNode.prepareToClose",
   "KvNode.transferOnce",
+  "NodeFiles.prepareToClose",
+  "ShardController.runMover",
   "ShardController.readdress",
   "ShardController.identify",
   "ReplicatedService.whenReadable",

@@ -36,6 +36,10 @@ const MADE_BY_KVRAFT = [
   "Engine",
   "ReplicaCore",
   "ServerLog",
+  // A node makes these for its own groups, ports and clients. No documented option takes one.
+  "Cluster",
+  "KvGuard",
+  "Users",
   // These are decoded from replies and stored data, which cannot hold symbols.
   "ComparisonStatus",
   "Membership",
@@ -111,7 +115,6 @@ describe("only documented names are read", () => {
           runtime: spy.onRuntime(runtime),
           persister: spy.on("Storage", context.persister),
           engine: (options) => spy.on("ReplicatedLog", makeRaft(options)),
-          guard: spy.on("KvGuard", { command: () => null, query: () => null }),
         }),
       );
       const ends = cluster.clientEnds().map((end) => spy.on("ClientEnd", end));

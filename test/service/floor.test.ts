@@ -116,7 +116,8 @@ describe.each([
         maybeApplied: false,
       });
       const abort = new AbortController();
-      const [aborted, held] = [leader.read(() => 0, { signal: abort.signal }), leader.read(() => 0)];
+      const aborted = leader.read(() => 0, { signal: abort.signal });
+      const held = leader.read(() => 0);
       abort.abort();
       await expect(aborted).rejects.toMatchObject({ code: "ABORTED" });
       leader.raft.stepDown();
