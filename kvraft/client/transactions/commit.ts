@@ -1,29 +1,36 @@
-// Commits an attempt of a transaction (transaction.ts), after checking its size.
+// Builds the command with which an attempt of a transaction commits: "if nothing that I have read has changed, then
+// apply these writes". requests.ts sends it.
 
-import { InvalidArgumentError, type KeyMap } from "../../../runtime/index.js";
-import { Field, KeyValueAt, MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES } from "../../commands.js";
-import type { Condition, RangeCondition, TimedKeyValue } from "../../commands.js";
-import type { Write } from "./write-buffer.js";
+import { Internal, InvalidArgumentError, KeySet } from "../../../runtime/index.js";
+import type { Span as KeysAndPrefixes } from "../../../service/internal.js";
+import { MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES, OpAt, OpKind } from "../../commands.js";
+import type { Condition, RangeCondition, SimpleOp } from "../../commands.js";
+import { checkTransactionBytes } from "../request-size.js";
+import type { SnapshotReads } from "./snapshot-reads.js";
+import { isIncrement, isRangeDelete, type Write } from "./write-buffer.js";
 
-/** The clerk operation that a commit needs. */
-export interface CommitHost {
-  /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
-  readonly commit: (conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]) => Promise<boolean>;
+export interface Commit {
+  readonly conditions: readonly (Condition | RangeCondition)[];
+  readonly writes: readonly Write[];
+  readonly command: readonly [
+    typeof OpKind.transaction,
+    Commit["conditions"],
+    then: readonly SimpleOp[],
+    otherwise: [],
+  ];
+  readonly span: KeysAndPrefixes;
 }
 
-/**
- * Commits `writes` if nothing that the attempt has read has changed. `readSet` has a condition for each key that it
- * read, and `ranges` for each range that it listed. Returns false if the attempt must run again.
- */
-export async function commit(
-  host: CommitHost,
-  readSet: KeyMap<Condition>,
-  ranges: readonly RangeCondition[],
-  writes: readonly Write[],
-): Promise<boolean> {
-  // A listed range counts as one read.
-  checkSize(readSet.size + ranges.length, ranges.length, writes.length);
-  return await host.commit([...readSet.values(), ...ranges], writes);
+/** @throws InvalidArgumentError if the attempt has read or written too much. */
+export function commitOf(reads: SnapshotReads, writes: readonly Write[]): Commit {
+  const ranges = reads.rangeConditions();
+  const conditions = [...reads.keyConditions.values(), ...ranges];
+  checkSize(conditions.length, ranges.length, writes.length);
+
+  // The store accepts increments in a transaction, but the type of its command omits them. Hence the cast.
+  const command: Commit["command"] = [OpKind.transaction, conditions, writes as readonly SimpleOp[], []];
+  checkTransactionBytes(command);
+  return { conditions, writes, command, span: spanOf(conditions, writes) };
 }
 
 function checkSize(reads: number, ranges: number, writes: number): void {
@@ -40,12 +47,40 @@ function checkSize(reads: number, ranges: number, writes: number): void {
 }
 
 /**
- * Returns the condition that a key is unchanged since it was read. Usually that compares `modified`, which is 0
- * for an absent key. But a key that kvraft 0.1 stored may also have `modified` 0. For such a key, the
- * condition compares the key's version.
+ * Returns the keys and prefixes by which the service client orders a commit among the Clerk's calls. Those are only the
+ * written ones, so that transactions which read a common key do not wait for each other.
+ *
+ * A key is *commuting* if the transaction does nothing with it but increment it. The order of such increments does not
+ * matter, so they do not wait for each other.
  */
-export function unchanged(key: string, row: TimedKeyValue | null): Condition {
-  return row?.[KeyValueAt.modified] === 0
-    ? [key, Field.version, "=", row[KeyValueAt.version]]
-    : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
+function spanOf(conditions: Commit["conditions"], writes: readonly Write[]): KeysAndPrefixes {
+  const keys: string[] = [];
+  const prefixes: string[] = [];
+  const incremented: string[] = [];
+  for (const write of writes) {
+    const key = write[OpAt.key];
+    if (isIncrement(write)) {
+      incremented.push(key);
+    } else if (isRangeDelete(write)) {
+      prefixes.push(key);
+    } else {
+      keys.push(key);
+    }
+  }
+  if (incremented.length === 0) return { keys, prefixes };
+
+  // An incremented key that is also put, deleted or read does not commute, and is ordered like any written key.
+  const commuting = new KeySet(incremented);
+  for (const key of keys) commuting.delete(key);
+  for (const [key] of conditions) commuting.delete(key);
+  for (const key of incremented) if (!commuting.has(key)) keys.push(key);
+
+  // `Contender.onHeld` wants the likeliest cause of a wait last. Commuting keys rarely wait, so they go first.
+  return { keys: [...commuting.values(), ...keys], prefixes, [Internal.commuting]: commuting };
+}
+
+/** Returns the written keys on which a commit takes turns with other transactions: all but the commuting ones. */
+export function keysThatNeedTurns({ span }: Commit): readonly string[] {
+  const commuting = span[Internal.commuting];
+  return commuting === undefined ? span.keys : span.keys.filter((key) => !commuting.has(key));
 }

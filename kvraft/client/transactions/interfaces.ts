@@ -1,14 +1,11 @@
-// The two sides of a transaction: what the program's function gets, and what the Clerk provides (transactor.ts).
+// The two sides of a transaction: what the program's function gets, and what the Clerk provides.
 
-import type { Runtime } from "../../../runtime/index.js";
-import type { Compacted, EntryResult, ListResult, Value } from "../../commands.js";
+import type { Value } from "../../commands.js";
 import type { Entry } from "../../entry.js";
 import type { RangeOptions } from "../call-options.js";
-import type { Range } from "../ranges/ranges.js";
+import type { StoreClient } from "../calls.js";
 import type { Lifetime } from "../values.js";
-import type { CommitHost } from "./commit.js";
-import type { TransactionOrder } from "./transaction-order.js";
-import type { SelfConflicts } from "./self-conflicts.js";
+import type { SharedContention } from "./shared-contention.js";
 
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
@@ -42,29 +39,10 @@ export interface Transaction {
   delete(key: string): void;
 }
 
-/** The clerk operations that a transaction needs. */
-export interface TransactionHost extends CommitHost {
-  /** Decides when the transaction may go on, among the other calls of its clerk. */
-  readonly order: TransactionOrder;
-  /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
-  readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
-  /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
-  readonly list: (range: Range, at: number) => Promise<ListResult | Compacted>;
+/** The state that the transactions of one Clerk share. */
+export interface TransactionContext {
+  readonly client: StoreClient;
+  readonly contention: SharedContention;
   /** Returns the id for the lease that implements a key's TTL. */
   readonly newLease: () => number;
-  readonly runtime: Runtime;
-  /** Tells whether the transaction's conflicts are its own function's fault. */
-  readonly selfConflicts: SelfConflicts;
-  /**
-   * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
-   */
-  readonly onReadOnly: (revision: number) => void;
-  /** Waits until the next attempt may start. */
-  readonly beforeRetry: () => Promise<void>;
-  /** Aborts when the transaction times out or is cancelled. Undefined if it has neither a timeout nor a signal. */
-  readonly signal: AbortSignal | undefined;
-  /** Waits for `work`, but rejects once `signal` aborts or the Clerk's `close` gives up. */
-  readonly unlessCancelled: <T>(work: Promise<T>) => Promise<T>;
-  /** Throws if one of those two has happened. */
-  readonly throwIfCancelled: () => void;
 }

@@ -12,10 +12,11 @@
 // To see such a write before the commit, the attempt stays open until no read is pending and no microtask is left. A
 // branch that waits for anything else, such as a timer, finds the attempt closed, and its next use of `tx` throws.
 
-import { afterMicrotasks, InvalidArgumentError, MICROTASK, type Clock } from "../../../runtime/index.js";
+import { afterMicrotasks, InvalidArgumentError, MICROTASK, type Clock, type Runtime } from "../../../runtime/index.js";
 import { show } from "../../errors.js";
 import { warnOnce } from "../warn-once.js";
-import type { TransactionHost } from "./interfaces.js";
+import type { Cancellation } from "./cancellation.js";
+import type { SnapshotReads } from "./snapshot-reads.js";
 
 /** An attempt waits for late reads in rounds, because each may lead to another. After this many they may never end. */
 const MANY_ROUNDS = 100;
@@ -61,7 +62,9 @@ function promiseOf<T>(thenable: PromiseLike<T>): Promise<T> {
 }
 
 export class LateWork {
-  readonly #host: TransactionHost;
+  readonly #runtime: Runtime;
+  readonly #cancellation: Cancellation;
+  readonly #reads: Pick<SnapshotReads, "hasConflict">;
   /** "awaited" means that the function has returned a promise, which is not known to have settled. */
   #phase: "called" | "awaited" | "returned" = "called";
   /** This is no phase, because a timeout can close the attempt in any phase, while the function goes on. */
@@ -73,32 +76,35 @@ export class LateWork {
   #timelyCount = 0;
   #firstLateKey: string | undefined;
 
-  constructor(host: TransactionHost) {
-    this.#host = host;
+  constructor(runtime: Runtime, cancellation: Cancellation, reads: Pick<SnapshotReads, "hasConflict">) {
+    this.#runtime = runtime;
+    this.#cancellation = cancellation;
+    this.#reads = reads;
   }
 
   /**
-   * Runs the function, waits for its branches, and closes the attempt. If the function throws, this waits for nothing,
-   * and leaves it to the caller to close the attempt.
+   * Runs the function, waits for its branches, and closes the attempt. If the function throws, this waits for nothing.
    * @throws InvalidArgumentError after a late write.
    */
   async run<T>(body: () => T | PromiseLike<T>): Promise<T> {
-    const result = await this.#call(body);
+    try {
+      const result = await this.#call(body);
 
-    const { runtime } = this.#host;
-    await untilNoMicrotasks(runtime.clock);
-    // The branches may finish even after a late write. Their errors on a closed attempt would be unhandled.
-    for (let round = 1; this.#pendingReads > 0; round++) {
-      if (round >= MANY_ROUNDS && this.#firstLateKey !== undefined) break;
-      if (round === MANY_ROUNDS) warnOnce(runtime, "endless reads", ENDLESS_READS);
-      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
-      await untilNoMicrotasks(runtime.clock);
+      await untilNoMicrotasks(this.#runtime.clock);
+      // The branches may finish even after a late write. Their errors on a closed attempt would be unhandled.
+      for (let round = 1; this.#pendingReads > 0; round++) {
+        if (round >= MANY_ROUNDS && this.#firstLateKey !== undefined) break;
+        if (round === MANY_ROUNDS) warnOnce(this.#runtime, "endless reads", ENDLESS_READS);
+        await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
+        await untilNoMicrotasks(this.#runtime.clock);
+      }
+
+      this.#cancellation.throwIfCancelled();
+      if (this.#firstLateKey !== undefined) throw lateWriteError(this.#firstLateKey);
+      return result;
+    } finally {
+      this.#isClosed = true;
     }
-
-    this.close();
-    this.#host.throwIfCancelled();
-    if (this.#firstLateKey !== undefined) throw lateWriteError(this.#firstLateKey);
-    return result;
   }
 
   /** Calls the function, and notes its return as early as JavaScript shows it. */
@@ -115,7 +121,7 @@ export class LateWork {
       return value;
     });
     // The function may wait forever for something other than the store.
-    return this.#host.unlessCancelled(returned);
+    return this.#cancellation.race(returned);
   }
 
   #onReturned(): void {
@@ -145,21 +151,26 @@ export class LateWork {
     return this.#isClosed;
   }
 
-  close(): void {
-    this.#isClosed = true;
-  }
-
-  /** Whether the function has returned. Nothing may be left to handle the error of a read then. */
-  get hasReturned(): boolean {
-    return this.#phase === "returned";
-  }
-
-  beginRead(): void {
+  /** Keeps the attempt open until the read has ended. */
+  async trackRead<T>(read: Promise<T>): Promise<T> {
     this.#pendingReads++;
+    try {
+      return await read;
+    } catch (error) {
+      // The branch just stops. The attempt does not wait for it, because `finally` counts the read as ended.
+      if (this.#isAbandoned()) return new Promise(() => {});
+      throw error;
+    } finally {
+      this.#pendingReads--;
+      if (this.#pendingReads === 0) this.#onReadsEnded?.();
+    }
   }
 
-  endRead(): void {
-    this.#pendingReads--;
-    if (this.#pendingReads === 0) this.#onReadsEnded?.();
+  /**
+   * Whether a failed read must not reject. The rejection of a late read would be unhandled, and end the process. After
+   * a conflict or a timeout that is needless, because the transaction itself deals with the cause.
+   */
+  #isAbandoned(): boolean {
+    return this.#phase === "returned" && (this.#reads.hasConflict || this.#cancellation.signal?.aborted === true);
   }
 }

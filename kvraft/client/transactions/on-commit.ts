@@ -16,7 +16,7 @@ import { Known } from "../arguments.js";
 import { encodeBounds } from "../bounded-increment.js";
 import type { DeleteBounds, IncrementBounds } from "../call-options.js";
 import { checkTtl } from "../leases/lease.js";
-import type { Attempt } from "./attempt.js";
+import type { Tx } from "./tx.js";
 import type { Transaction } from "./interfaces.js";
 
 /** Options of `incrementOnCommit`. */
@@ -117,6 +117,6 @@ function notATransaction(call: string): Error {
  * The hidden methods are looked up on the prototype, so that a wrapper of `tx` is always refused. If they were read
  * from `tx` itself, a proxy could supply a method of its own, or bind ours to the real `tx`, and so go unnoticed.
  */
-function prototypeOf(tx: unknown): Partial<Attempt> | null {
-  return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;
+function prototypeOf(tx: unknown): Partial<Tx> | null {
+  return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Tx> | null) : null;
 }

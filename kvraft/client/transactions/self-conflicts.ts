@@ -120,7 +120,7 @@ export class SelfConflicts {
     this.#written = steps.find(isOutdated)?.[OpAt.key];
   }
 
-  /** Stops examining the current attempt. It may be called more than once. */
+  /** Stops examining the current attempt. */
   onReturned(): void {
     this.#stop?.();
     this.#stop = undefined;

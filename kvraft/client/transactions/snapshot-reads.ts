@@ -5,15 +5,18 @@
 // If a read cannot see the revision at all, that is a *conflict*, and the function must run again.
 
 import { KeyMap } from "../../../runtime/index.js";
-import { RangeConditionAt } from "../../commands.js";
+import { Field, KeyValueAt, RangeConditionAt } from "../../commands.js";
 import type { Compacted, Condition, EntryResult, ListResult, RangeCondition, TimedKeyValue } from "../../commands.js";
 import type { Range } from "../ranges/ranges.js";
-import { unchanged } from "./commit.js";
-import type { TransactionHost } from "./interfaces.js";
-import type { LateWork } from "./late-work.js";
 import { RangePager } from "./range-pager.js";
 
 type Found = EntryResult | ListResult;
+
+/** Reads at a revision (requests.ts). */
+interface Reader {
+  readKey(key: string, revision: number): Promise<EntryResult | Compacted>;
+  readPage(range: Range, revision: number): Promise<ListResult | Compacted>;
+}
 
 /** In a query, this stands for the store's latest revision. */
 const LATEST_REVISION = 0;
@@ -22,15 +25,13 @@ export class SnapshotReads {
   /** For each key that was read, the condition under which it is unchanged. */
   readonly keyConditions = new KeyMap<Condition>();
   readonly #rangeConditions = new KeyMap<RangeCondition>();
+  /** Whether a read could not see the revision. It stays true even if the function catches the error. */
+  hasConflict = false;
   #revision: number | undefined;
-  readonly #host: TransactionHost;
-  readonly #attempt: { hasConflict: boolean };
-  readonly #lateWork: LateWork;
+  readonly #reader: Reader;
 
-  constructor(host: TransactionHost, attempt: { hasConflict: boolean }, lateWork: LateWork) {
-    this.#host = host;
-    this.#attempt = attempt;
-    this.#lateWork = lateWork;
+  constructor(reader: Reader) {
+    this.#reader = reader;
   }
 
   /** Undefined until the first read returns. */
@@ -42,14 +43,11 @@ export class SnapshotReads {
     return [...this.#rangeConditions.values()];
   }
 
-  /** The caller must pass the row to `dependOnKey`. Doing that here would cost a promise for each read. */
-  readKey(key: string): Promise<EntryResult> {
-    return this.#read(key, /* isPrefix */ false, (at) => this.#host.read(key, at));
-  }
-
-  /** An absent key counts too: the commit then requires that it is still absent. */
-  dependOnKey(key: string, row: TimedKeyValue | null): void {
+  async readKey(key: string): Promise<EntryResult> {
+    const found = await this.#read((revision) => this.#reader.readKey(key, revision));
+    const [_revision, row] = found;
     this.keyConditions.set(key, unchanged(key, row));
+    return found;
   }
 
   /**
@@ -57,11 +55,10 @@ export class SnapshotReads {
    * range ends. The commit depends only on the part that was read.
    */
   async readRange(range: Range, isHidden: (key: string) => boolean): Promise<TimedKeyValue[]> {
-    const [prefix] = range.span;
     const pager = new RangePager(range, isHidden);
     while (pager.needsPage) {
       const pageRange = pager.nextPageRange();
-      const page = await this.#read(prefix, /* isPrefix */ true, (at) => this.#host.list(pageRange, at));
+      const page = await this.#read((revision) => this.#reader.readPage(pageRange, revision));
       pager.add(page);
     }
 
@@ -70,42 +67,17 @@ export class SnapshotReads {
     return pager.rows;
   }
 
-  async #read<T extends Found>(
-    key: string,
-    isPrefix: boolean,
-    query: (at: number) => Promise<T | Compacted>,
-  ): Promise<T> {
-    // `trackRead` makes the Clerk's later writes of the key wait for this transaction.
-    const send = (): Promise<T | Compacted> =>
-      this.#host.order.trackRead(key, isPrefix, query(this.#revision ?? LATEST_REVISION));
+  async #read<T extends Found>(query: (revision: number) => Promise<T | Compacted>): Promise<T> {
+    const first = this.#unlessCompacted<T>(await query(this.#revision ?? LATEST_REVISION));
+    this.#revision ??= revisionOf(first);
+    if (revisionOf(first) === this.#revision) return first;
 
-    this.#lateWork.beginRead();
-    try {
-      const first = this.#unlessCompacted<T>(await send());
-      this.#revision ??= revisionOf(first);
-      if (revisionOf(first) === this.#revision) return first;
+    // This read was sent before another one fixed the revision, and has seen a different one.
+    const second = this.#unlessCompacted<T>(await query(this.#revision));
+    if (revisionOf(second) === this.#revision) return second;
 
-      // This read was sent before another one fixed the revision, and has seen a different one.
-      const second = this.#unlessCompacted<T>(await send());
-      if (revisionOf(second) === this.#revision) return second;
-
-      // The empty store has revision 0, which in a query means the latest. Only then can the revisions still differ.
-      throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
-    } catch (error) {
-      // The branch just stops. The attempt does not wait for it, because `finally` counts the read as ended.
-      if (this.#isAbandoned()) return neverSettles();
-      throw error;
-    } finally {
-      this.#lateWork.endRead();
-    }
-  }
-
-  /**
-   * Whether a failed read must not reject. The rejection of a late read would be unhandled, and end the process. After
-   * a conflict or a timeout that is needless, because the transaction itself deals with the cause.
-   */
-  #isAbandoned(): boolean {
-    return this.#lateWork.hasReturned && (this.#attempt.hasConflict || this.#host.signal?.aborted === true);
+    // The empty store has revision 0, which in a query means the latest. Only then can the revisions still differ.
+    throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
   }
 
   #unlessCompacted<T extends Found>(result: T | Compacted): T {
@@ -114,12 +86,20 @@ export class SnapshotReads {
   }
 
   #conflict(why: string): Error {
-    this.#attempt.hasConflict = true;
+    this.hasConflict = true;
     return new Error(`${why}, so the transaction runs again`);
   }
 }
 
-const neverSettles = (): Promise<never> => new Promise(() => {});
+/**
+ * Returns the condition that a key is unchanged since it was read. That compares `modified`, which is 0 for an absent
+ * key. But at cluster version 1, 0.13.0 shows 0 for a key of data format 1 too, so its version is compared instead.
+ */
+function unchanged(key: string, row: TimedKeyValue | null): Condition {
+  return row?.[KeyValueAt.modified] === 0
+    ? [key, Field.version, "=", row[KeyValueAt.version]]
+    : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
+}
 
 /** The reply for a compacted revision is the only one with a single element. */
 const isCompacted = (result: Found | Compacted): result is Compacted => result.length === 1;

@@ -90,7 +90,6 @@ export class TransactionOrder {
   }
 
   end(): void {
-    this.leaveBody();
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     this.claim.release();
   }

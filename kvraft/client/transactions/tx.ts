@@ -1,6 +1,5 @@
-// One run of a transaction's function, which is also the `tx` that the function receives. Its methods check their
-// arguments, and let the function read its own writes: a write only goes into a buffer, and a read lays that buffer
-// over what is stored.
+// The `tx` that a transaction's function receives in each attempt. Its methods check their arguments, and let the
+// function read its own writes: a write only goes into a buffer, and a read lays that buffer over what is stored.
 
 import { Internal, InvalidArgumentError } from "../../../runtime/index.js";
 import { INCREMENT_STEP, keepsLease, ListFlag, OpKind, PutAt, type Value } from "../../commands.js";
@@ -13,28 +12,35 @@ import { fromJson, toJson } from "../json.js";
 import { spanToDelete } from "../ranges/bounds.js";
 import { rangeOf } from "../ranges/ranges.js";
 import { putOf, type Lifetime } from "../values.js";
-import { commit } from "./commit.js";
-import type { Transaction, TransactionHost } from "./interfaces.js";
-import { LateWork } from "./late-work.js";
+import type { Transaction } from "./interfaces.js";
+import type { LateWork } from "./late-work.js";
 import { afterPut, hiddenKeysPredicate, withWrites, writtenKeysIn } from "./own-writes.js";
 import { NO_LIMIT } from "./range-pager.js";
-import { SnapshotReads } from "./snapshot-reads.js";
-import { isIncrement, valueAfter, WriteBuffer, type Write } from "./write-buffer.js";
+import type { SnapshotReads } from "./snapshot-reads.js";
+import type { TransactionOrder } from "./transaction-order.js";
+import { isIncrement, valueAfter, type Write, type WriteBuffer } from "./write-buffer.js";
 
 type Increment = readonly [key: string, by: number, atLeast: number | null, atMost: number | null];
 
-export class Attempt implements Transaction {
-  /** Whether a read could not see this attempt's revision. It stays true even if the function catches the error. */
-  hasConflict = false;
-  readonly #host: TransactionHost;
-  readonly #lateWork: LateWork;
+export class Tx implements Transaction {
   readonly #reads: SnapshotReads;
-  readonly #writes = new WriteBuffer();
+  readonly #writes: WriteBuffer;
+  readonly #lateWork: LateWork;
+  readonly #order: TransactionOrder;
+  readonly #newLease: () => number;
 
-  constructor(host: TransactionHost) {
-    this.#host = host;
-    this.#lateWork = new LateWork(host);
-    this.#reads = new SnapshotReads(host, this, this.#lateWork);
+  constructor(
+    reads: SnapshotReads,
+    writes: WriteBuffer,
+    lateWork: LateWork,
+    order: TransactionOrder,
+    newLease: () => number,
+  ) {
+    this.#reads = reads;
+    this.#writes = writes;
+    this.#lateWork = lateWork;
+    this.#order = order;
+    this.#newLease = newLease;
 
     // The methods are bound, so that `keys.map(tx.get)` and `const { put } = tx` work.
     this.get = this.get.bind(this);
@@ -44,29 +50,6 @@ export class Attempt implements Transaction {
     this.put = this.put.bind(this);
     this.putJSON = this.putJSON.bind(this);
     this.delete = this.delete.bind(this);
-  }
-
-  /** Runs the function, and ends the attempt. It rejects if the function throws, or after a late write. */
-  run<T>(body: (tx: Transaction) => T | Promise<T>): Promise<T> {
-    return this.#lateWork.run(() => this.#host.selfConflicts.call(this.#reads, () => body(this)));
-  }
-
-  /** Returns false if the transaction must run again. */
-  commit(): boolean | Promise<boolean> {
-    const reads = this.#reads;
-    const writes = this.#writes.all;
-    // A read-only transaction needs no commit, because all its reads saw one revision.
-    if (writes.length === 0) {
-      this.#host.onReadOnly(reads.revision ?? 0);
-      return true;
-    }
-
-    return commit(this.#host, reads.keyConditions, reads.rangeConditions(), writes);
-  }
-
-  /** Makes all further reads and writes of this attempt throw. */
-  end(): void {
-    this.#lateWork.close();
   }
 
   #checkKeyAndOpen(key: string): void {
@@ -108,11 +91,10 @@ export class Attempt implements Transaction {
     // The result includes the writes that are buffered now, but not those that are made during the read.
     const written = this.#writes.deciding(key);
 
-    const found = await this.#reads.readKey(key);
-    const [_revision, row] = found;
-    this.#reads.dependOnKey(key, row);
+    const found = await this.#lateWork.trackRead(this.#reads.readKey(key));
     if (written.length === 0) return entryOfResult(found);
 
+    const [_revision, row] = found;
     const stored = entryOf(row);
     const value = valueAfter(written, stored?.value);
     return value === undefined ? null : afterPut(key, value, stored);
@@ -137,7 +119,8 @@ export class Attempt implements Transaction {
 
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
     const storedLimit = limit === NO_LIMIT ? NO_LIMIT : limit + written.length + 1;
-    const rows = await this.#reads.readRange({ span, limit: storedLimit, keysOnly, flags }, isHidden);
+    const stored = { span, limit: storedLimit, keysOnly, flags };
+    const rows = await this.#lateWork.trackRead(this.#reads.readRange(stored, isHidden));
 
     let entries = rows.map((row) => entryOf(row));
     if (written.length > 0) {
@@ -154,12 +137,12 @@ export class Attempt implements Transaction {
     this.#checkKeyAndOpen(key);
     checkValue(value);
     checkArguments("tx.put", options, Known.putStep, surplus);
-    const op = putOf(key, value, options, this.#host.newLease);
+    const op = putOf(key, value, options, this.#newLease);
 
     // With `keepTtl`, a put that replaces a buffered write must keep the lifetime that this write gave the key, and not
     // the stored one.
     const replaced = keepsLease(op) && this.#isBuffered(key) ? this.#writes.lastOf(key) : undefined;
-    const lifetime = replaced === undefined ? lifetimeFieldsOf(op) : copyLifetime(replaced, this.#host.newLease);
+    const lifetime = replaced === undefined ? lifetimeFieldsOf(op) : copyLifetime(replaced, this.#newLease);
     this.#write(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
   }
 
@@ -175,13 +158,13 @@ export class Attempt implements Transaction {
   }
 
   // on-commit.ts calls the next two methods, possibly from another copy of the package, and states their protocol.
-  // `#writes in this` is false if `this` is not a real `Attempt`, but a proxy or another wrapper.
+  // `#writes in this` is false if `this` is not a real `Tx`, but a proxy or another wrapper.
 
   [Internal.bufferIncrement](increment: Increment, ttlMs: number | undefined): boolean {
     if (!(#writes in this)) return false;
     const [key] = increment;
     this.#checkKeyAndOpen(key);
-    const lifetime: [lease?: number, ttlMs?: number] = ttlMs === undefined ? [] : [this.#host.newLease(), ttlMs];
+    const lifetime: [lease?: number, ttlMs?: number] = ttlMs === undefined ? [] : [this.#newLease(), ttlMs];
     this.#write(key, [INCREMENT_STEP, ...increment, ...lifetime]);
     return true;
   }
@@ -198,7 +181,7 @@ export class Attempt implements Transaction {
   #write(key: string, write: Write): void {
     this.#lateWork.noteWrite(key);
     this.#writes.add(write);
-    this.#host.order.trackWrite(key, write);
+    this.#order.trackWrite(key, write);
   }
 }
 
