@@ -180,9 +180,9 @@ function isVisibleTo(user: string, { owner }: Granted): boolean {
   return user === "" || owner === user;
 }
 
-/** The lease behind a key's own TTL (`isOwn`) ends with that key, but stays in the table until garbage collection. */
+/** The lease behind a key's own TTL ends with that key, but stays in the table until garbage collection. */
 function hasEndedWithKey(store: KvStore, lease: Granted): boolean {
-  return lease.isOwn && store.leaseOf(lease.id) === undefined;
+  return lease.isDedicated && store.leaseOf(lease.id) === undefined;
 }
 
 /** Renews leases concurrently, and answers in the order of the requests. */

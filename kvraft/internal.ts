@@ -95,8 +95,10 @@ export { NumberList } from "./store/number-list.js";
 export { PackedMap } from "./store/packed-map.js";
 export type { WriteContext } from "./store/refusals.js";
 
-// Leases. `Granted` is a lease, and `Pending` has the states of one whose TTL has not started to run.
-export { Pending, type Granted, type TimedLeaseRow } from "./store/leases/leases.js";
+// Leases.
+export type { Epoch } from "./store/leases/epoch.js";
+export type { Granted } from "./store/leases/leases.js";
+export { encodeLeaseRow, type LeaseRow } from "./store/leases/stored-forms.js";
 
 // Stored keys and values, and the estimates of their memory.
 export { borrowValue, ItemRefs, lazyItemBefore } from "./store/item-refs.js";

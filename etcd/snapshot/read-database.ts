@@ -3,8 +3,24 @@
 // `read` checks the whole file and indexes it. `chunks` then fetches the values, a batch at a time. It emits the live
 // keys in the order of the file, because a store takes them in any order and the reads are then sequential.
 
-import { encodeChunks, FORMAT, fromByteString, MAX_TTL_MS, pastOf, Pending, Surcharge } from "../../kvraft/internal.js";
-import type { Int64, Item, Past, SnapshotHeader, TimedLeaseRow, Value } from "../../kvraft/internal.js";
+import {
+  encodeChunks,
+  FORMAT,
+  fromByteString,
+  MAX_TTL_MS,
+  pastOf,
+  encodeLeaseRow,
+  Surcharge,
+} from "../../kvraft/internal.js";
+import type {
+  Int64,
+  Item,
+  Past,
+  SnapshotHeader,
+  Epoch,
+  LeaseRow as StoreLeaseRow,
+  Value,
+} from "../../kvraft/internal.js";
 import { MAX_KEY_BYTES } from "../kv-requests.js";
 import { Bucket, COMPACTION_KEYS } from "./format.js";
 import { damage, DatabaseFile, type OnProgress, type ReadableFile } from "./read-file.js";
@@ -274,15 +290,17 @@ function itemOf(indexed: IndexedItem, value: Value, floor?: number): Item {
  * Converts etcd's leases. A lease gets its full TTL again, unless etcd has written a checkpoint of its remaining time.
  * The store's lease clock begins at the longest time that any lease has used up, so that no start time is negative.
  */
-function leaseRowsOf(leases: readonly LeaseRow[]): { clockMs: number; rows: TimedLeaseRow[] } {
+function leaseRowsOf(leases: readonly LeaseRow[]): { clockMs: number; rows: StoreLeaseRow[] } {
   const msOf = (seconds: number): number => Math.min(Math.max(1, seconds) * 1000, MAX_TTL_MS);
   const elapsedMs = ({ ttl, remainingTtl }: LeaseRow): number =>
     remainingTtl > 0 ? msOf(ttl) - msOf(remainingTtl) : 0;
   const clockMs = leases.reduce((longest, lease) => Math.max(longest, elapsedMs(lease)), 0);
-  const rows = leases.map((lease): TimedLeaseRow => {
-    // `Pending.renewing` is a placeholder for the start of a TTL that has not begun to run.
-    const startMs = elapsedMs(lease) > 0 ? clockMs - elapsedMs(lease) : Pending.renewing;
-    return [lease.id, msOf(lease.ttl), /* isOwn */ false, startMs, /* owner */ null];
+  const rows = leases.map((lease) => {
+    const hasStarted = elapsedMs(lease) > 0;
+    const epoch: Epoch = hasStarted
+      ? { state: "onLeaseClock", startMs: clockMs - elapsedMs(lease) }
+      : { state: "renewing", startMs: 0 };
+    return encodeLeaseRow({ id: lease.id, ttlMs: msOf(lease.ttl), isDedicated: false, owner: undefined }, epoch);
   });
   return { clockMs, rows };
 }

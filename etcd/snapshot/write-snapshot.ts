@@ -111,7 +111,7 @@ function* pausing<T>(steps: Generator<void, T>): Generator<Buffer, T> {
 
 /**
  * Sorts the leases by their unsigned ids. A lease gets its full TTL, as in etcd's own restore, but the dedicated lease
- * of a key with its own TTL (`isOwn`) gets the time that is left. No row has a remaining TTL, because etcd would then
+ * of a key with its own TTL gets the time that is left. No row has a remaining TTL, because etcd would then
  * grant only that at every keep-alive.
  */
 function* leaseRows(leases: KvStore["leases"], granted: Iterable<Granted>, nowMs: number): Generator<void, Rows> {
@@ -122,7 +122,7 @@ function* leaseRows(leases: KvStore["leases"], granted: Iterable<Granted>, nowMs
 
   let count = 0;
   for (const lease of granted) {
-    const ttlMs = lease.isOwn ? timeLeftMsOf(lease) : lease.ttlMs;
+    const ttlMs = lease.isDedicated ? timeLeftMsOf(lease) : lease.ttlMs;
     idBytes.writeBigInt64BE(BigInt(lease.id));
     sorted.set(idBytes.toString("latin1"), Math.max(1, Math.ceil(ttlMs / 1000)));
     count++;
@@ -145,7 +145,7 @@ function timeLeftAt(leases: KvStore["leases"], nowMs: number): (lease: Granted) 
   const ttlClockMs = leases.ttlClock.readingAfterDowntime(nowMs);
   // This offset of the clock from the time of day applies to all TTLs that have started so far.
   const downtime = [/* offsetMs */ nowMs - ttlClockMs, /* upToMs */ ttlClockMs] as const;
-  return (lease) => leases.remainingMs(lease, leases.clockMs, ttlClockMs, downtime);
+  return (lease) => leases.remainingMs(lease, leases.leaseClock.ms, ttlClockMs, downtime);
 }
 
 function revisionKey(revision: number, sub: number, isDelete = false): Buffer {

@@ -70,8 +70,10 @@ export class DeadlineScans {
     for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
   }
 
-  /** Whether a lease still exists (its `slot` in the lease table is not -1), and its expiry has not been proposed. */
-  #isLive({ id, slot }: Granted): boolean {
-    return slot >= 0 && !this.#deadlines.ending.has(id);
+  /**
+   * Whether a lease still exists (its `tableIndex` in the lease table is not -1), and its expiry has not been proposed.
+   */
+  #isLive({ id, tableIndex }: Granted): boolean {
+    return tableIndex >= 0 && !this.#deadlines.ending.has(id);
   }
 }

@@ -47,7 +47,7 @@ export class LeaderTime {
     this.#wallClocks = wallClocks;
     this.startedAt = startedAt;
     this.downtimeCountedAt = startedAt;
-    this.#leaseClockMs = leases.clockMs;
+    this.#leaseClockMs = leases.leaseClock.ms;
     this.#ttlClockMs = ttlClock.readingAfterDowntime(earliestMs);
 
     if (earliestMs === 0) {
@@ -64,7 +64,7 @@ export class LeaderTime {
 
   /** Records the result of counting downtime. The store's queue of TTLs needs it too, to compute when each ends. */
   #setWallOffset(wallOffset: ConfirmedTime | undefined): void {
-    this.#leases.ttls.confirmed = wallOffset;
+    this.#leases.ttls.confirmedDowntime = wallOffset;
     this.wallOffset = wallOffset;
   }
 

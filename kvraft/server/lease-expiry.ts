@@ -20,7 +20,7 @@ export type { LeaseExpiryOptions };
  */
 export interface RenewalRecord {
   /** Called for each grant and keep-alive, before the holder gets its reply. */
-  onKept(lease: Granted): void;
+  onRenewed(lease: Granted): void;
   onEnded(lease: Granted): void;
   /** Returns Infinity for an unknown lease. */
   remainingMs(lease: Granted): number;
@@ -93,7 +93,7 @@ export class LeaseExpiry implements LeaseListener {
     this.#expiry?.checkClocks();
     if (this.#expiry?.isCaughtUp === true) return null;
     // If no key has a TTL and no write sets one, there is nothing to catch up on.
-    const ttlCount = leases().ttlClock.leases;
+    const ttlCount = leases().ttlClock.leaseCount;
     if (ttlCount === 0 && !needsStamp) return null;
     return this.#catchUp();
   }
@@ -133,21 +133,17 @@ export class LeaseExpiry implements LeaseListener {
     this.startOrStop();
   }
 
-  /**
-   * The store calls this for each grant and keep-alive. It always passes `lease`, here and to `onEnded`, although
-   * `LeaseListener` declares it as optional.
-   */
-  onKept(_id: Int64, _ttlMs: number, lease?: Granted): void {
+  onRenewed(lease: Granted): void {
     if (this.#expiry === null) this.startOrStop();
-    this.#expiry?.restart(lease as Granted);
-    if (this.renewalRecord !== undefined && !isPackedLease(lease as Granted)) {
-      this.renewalRecord.onKept(lease as Granted);
+    this.#expiry?.restart(lease);
+    if (this.renewalRecord !== undefined && !isPackedLease(lease)) {
+      this.renewalRecord.onRenewed(lease);
     }
   }
 
-  onEnded(_id: Int64, lease?: Granted): void {
-    this.#expiry?.deadlines.delete(lease as Granted);
-    this.renewalRecord?.onEnded(lease as Granted);
+  onEnded(lease: Granted): void {
+    this.#expiry?.deadlines.delete(lease);
+    this.renewalRecord?.onEnded(lease);
   }
 
   /** Whether this leader has proposed the lease's expiry. */
@@ -171,7 +167,7 @@ export class LeaseExpiry implements LeaseListener {
     for (const id of ids) {
       const lease = leases().get(id);
       if (lease === undefined || this.isEnding(id)) continue;
-      const isLogged = leases().isRenewing(lease, expiry.term);
+      const isLogged = leases().leaseClock.isRenewing(lease.epoch, expiry.term);
       if (!isLogged) unlogged.push(lease);
     }
     return unlogged.length === 0 ? null : expiry.renew(unlogged);
@@ -181,7 +177,7 @@ export class LeaseExpiry implements LeaseListener {
    * Whether the log of this term already shows that the lease is being renewed, so that a keep-alive needs no entry.
    */
   isRenewing(lease: Granted): boolean {
-    return this.#expiry !== null && this.#options.leases().isRenewing(lease, this.#expiry.term);
+    return this.#expiry !== null && this.#options.leases().leaseClock.isRenewing(lease.epoch, this.#expiry.term);
   }
 
   /**
@@ -191,7 +187,10 @@ export class LeaseExpiry implements LeaseListener {
     const { clock, leases } = this.#options;
     if (this.isEnding(lease.id)) return 0;
     const deadline = this.#expiry?.deadlines.get(lease);
-    return Math.max(0, deadline === undefined ? leases().remainingMs(lease, leases().clockMs) : deadline - clock.now());
+    return Math.max(
+      0,
+      deadline === undefined ? leases().remainingMs(lease, leases().leaseClock.ms) : deadline - clock.now(),
+    );
   }
 
   /** Returns `remainingMs` as reads report it to clients: a whole number, and at most the TTL. */

@@ -59,7 +59,7 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
    * stored `key`. That can happen if the prefix ends in the middle of a character.
    */
   const storedPrefix = (key: string, text: string | undefined): string | undefined => {
-    const prefix = text === undefined ? undefined : store.leases.encodeKey(text);
+    const prefix = text === undefined ? undefined : store.view.encodeKey(text);
     return prefix !== undefined && key.startsWith(prefix) ? prefix : undefined;
   };
 
@@ -97,7 +97,7 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       const id = leaseOfPut(put);
       if (id === undefined) continue;
 
-      const isDedicated = store.leases.get(id)?.isOwn === true;
+      const isDedicated = store.leases.get(id)?.isDedicated === true;
       // The check of a dedicated lease does not depend on the attached key, so once is enough.
       if (isDedicated && checked.has(id)) continue;
       const why = isDedicated ? checkLeaseKeys(caller, id) : checkOwner(id, put[OpAt.key] as string);

@@ -61,8 +61,8 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
 
 async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]): Promise<void> {
   const { maxIds, propose, replica, term, writers } = options;
-  // A lease that has ended meanwhile has left the lease table, and its `slot` there is -1.
-  const isEmpty = ({ keyCount, slot }: Granted): boolean => slot >= 0 && keyCount === 0;
+  // A lease that has ended meanwhile has left the lease table, and its `tableIndex` there is -1.
+  const isEmpty = ({ keyCount, tableIndex }: Granted): boolean => tableIndex >= 0 && keyCount === 0;
   if (!suspects.some(isEmpty)) return;
 
   // This node's replica of the users may not have a new user yet, so confirm the suspicion with a linearizable read.

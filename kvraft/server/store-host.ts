@@ -232,8 +232,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const { encodeKey, items, leases, revision } = this.store.view;
     const item = items.get(encodeKey(key));
     const lease = leases.get(item?.lease ?? NO_LEASE);
-    // A key's TTL is a lease that is dedicated to the key, which is what `isOwn` means.
-    const hasTtl = lease?.isOwn === true;
+    const hasTtl = lease?.isDedicated === true;
     if (!hasTtl || !this.#expiry.isOverdue(lease)) return null;
 
     const watch = this.store.query([QueryKind.changes, key, revision + 1]) as Promise<ChangesResult | Compacted>;
@@ -276,11 +275,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
     // A dedicated lease ends with its only key, which a half-applied entry may have removed. A rollback could still
     // bring the key back, so that keep-alive has to wait.
-    if (lease.isOwn) {
+    if (lease.isDedicated) {
       const onlyKey = lease.keyFrom("") ?? "";
       if (items.get(onlyKey)?.lease !== lease.id) return undefined;
     }
-    return leases.keep(lease.id);
+    return leases.renew(lease.id);
   }
 
   // ---- what queries wait for ----------------------------------------------------------------------------------------

@@ -71,8 +71,7 @@ export function leasesPage(
   const end = prefixEnd(start);
   return keysPage(view, prefix, cursor, ({ key, lease: id }) => {
     const lease = id === 0 ? undefined : leases.get(id);
-    // `isOwn` means dedicated to one key, and has nothing to do with the lease's owner.
-    const isShared = lease !== undefined && !lease.isOwn;
+    const isShared = lease !== undefined && !lease.isDedicated;
     if (!isShared) return null;
     const firstKeyWithPrefix = lease.keyFrom(start);
     if (key !== firstKeyWithPrefix) return null;

@@ -225,7 +225,7 @@ export class TermExpiry {
 
   /** Whether any lease counts by the TTL clock. */
   get #isTtlClockInUse(): boolean {
-    const leaseCount = this.#options.leases().ttlClock.leases;
+    const leaseCount = this.#options.leases().ttlClock.leaseCount;
     return leaseCount > 0;
   }
 
@@ -236,7 +236,7 @@ export class TermExpiry {
 
   /** The term of the last checkpoint that the store has applied. */
   get #lastCheckpointTerm(): number {
-    return this.#options.leases().term;
+    return this.#options.leases().leaseClock.term;
   }
 
   /** The most lease ids that one log entry may name. */
@@ -410,7 +410,7 @@ export class TermExpiry {
 
     // A reply promises the full TTL, so it may go ahead of the log only if all of these hold.
     // - The next leader would give these leases their full TTL, even if the checkpoint in flight commits.
-    const keepFullTtl = leases.every((lease) => this.#options.leases().keepsFullTtl(lease, this.term));
+    const keepFullTtl = leases.every((lease) => this.#options.leases().leaseClock.keepsFullTtl(lease.epoch, this.term));
     // - No earlier leader's expiry can still end them. The store ignores those once it has a checkpoint of this term.
     const isFenced = this.#beganFenced || this.#lastCheckpointTerm === this.term;
     // - The next checkpoint has room for all waiting renewals.
@@ -603,7 +603,8 @@ export class TermExpiry {
   /** Makes fake timers stop at the next deadline, and returns the function that undoes that. */
   #addFakeAlarm(): (() => void) | undefined {
     // They need not stop for a lease that is being renewed, because it will not expire.
-    const willExpire = (lease: Granted): boolean => !this.#options.leases().isRenewing(lease, this.term);
+    const willExpire = (lease: Granted): boolean =>
+      !this.#options.leases().leaseClock.isRenewing(lease.epoch, this.term);
     return this.#options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
   }
 

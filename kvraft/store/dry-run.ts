@@ -25,9 +25,9 @@ function rangeOf(op: DeleteRange): [from: string, to: string] {
 export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<Iterable<TransactionOp | null> | null> {
   const isLarge = (op: TransactionOp): boolean =>
     op[0] === OpKind.deleteRange && keys.items.countIn(...rangeOf(op)) > MAX_EAGER_DELETES;
-  // A lease that is dedicated to one key (`isOwn`) ends when that key is deleted, which a dry run misses if the key is
+  // A lease that is dedicated to one key ends when that key is deleted, which a dry run misses if the key is
   // not named. No lease has the id 0.
-  const usesDedicatedLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isOwn === true;
+  const usesDedicatedLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isDedicated === true;
 
   const needsDryRun = yield* someInSteps(ops, isLarge);
   if (!needsDryRun) return null;

@@ -7,7 +7,7 @@
 // would change their result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in
 // the same way.
 //
-// A wait queue is the set of keys under a lock's prefix. A *dedicated* lease (`isOwn`) belongs to one key, and ends
+// A wait queue is the set of keys under a lock's prefix. A *dedicated* lease belongs to one key, and ends
 // with it. A method that returns `Steps` is a generator, which yields where the server may pause it.
 //
 // The *cluster version* selects the behaviour on which all replicas have agreed. Each feature that this file checks
@@ -19,7 +19,7 @@ import { isRemoval, type UndoEntry } from "./history/changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString } from "../keys.js";
-import { upgradedKey } from "./old/keys.js";
+import { toVersion1Key, upgradedKey } from "./old/keys.js";
 import { countsTheSame, Footprint } from "./items/footprint.js";
 import type { AttachedKey } from "./leases/granted.js";
 import { ItemMap, type RemovedItems, type VisibleItems } from "./item-map.js";
@@ -53,11 +53,13 @@ export class Keyspace {
    * The revision of the last compaction through etcd's API, or -1. Reads through kvraft's own API ignore it.
    */
   compacted = -1;
+  /** Converts a key from the text that a client has sent to its stored form, which the upgrade changes. */
+  encodeKey: KeyEncoder = toVersion1Key;
   readonly #footprint = new Footprint();
   /** The deleted ranges, each with the number of its items that have yet to be collected. */
   readonly #garbage: { readonly items: Iterator<Item>; left: number }[] = [];
   /**
-   * Some non-ASCII keys are stored differently in cluster versions 1 and 2 (keys.ts). These are the keys that
+   * Some non-ASCII keys are stored differently in cluster versions 1 and 2 (old/keys.ts). These are the keys that
    * `upgradeInSteps` will have to convert, and perhaps some that are garbage. Null from cluster version 2 on.
    */
   #version1Keys: KeySet | null = new KeySet();
@@ -73,11 +75,6 @@ export class Keyspace {
     return this.#version1Keys === null;
   }
 
-  /** The function that converts a key from the text that a client has sent to its stored form. */
-  get encodeKey(): KeyEncoder {
-    return this.leases.encodeKey;
-  }
-
   /**
    * Changes to the byte order of cluster version 2. It visits only the keys whose form changes.
    *
@@ -87,7 +84,7 @@ export class Keyspace {
   *upgradeInSteps(): Steps {
     const keys = this.#version1Keys?.values() ?? [];
     this.#version1Keys = null;
-    this.leases.encodeKey = toByteString;
+    this.encodeKey = toByteString;
 
     for (const key of keys) {
       if (mustPause()) yield;
@@ -152,14 +149,14 @@ export class Keyspace {
   /** Returns a lease, unless it is dedicated to one key and that key is deleted. */
   leaseOf(id: Int64): Granted | undefined {
     let lease = this.leases.get(id);
-    if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
+    if (lease?.isDedicated !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
 
     // The lease's keys may be garbage. Detach such keys now, as `collect` would later, until a live key turns up or the
     // lease ends with its last key.
     while (lease !== undefined) {
       const key = lease.keyFrom("") as string;
       if (this.items.get(key)?.lease === id) return lease;
-      this.leases.detachStored(id, key);
+      this.leases.keys.detach(id, key);
       lease = this.leases.get(id);
     }
     return undefined;
@@ -210,13 +207,13 @@ export class Keyspace {
   }
 
   attach(item: Item): void {
-    this.leases.attachItem(item, this.#isDeleted);
+    this.leases.keys.attach(item, this.#isDeleted);
   }
 
   /** Replaces an item with its next version. */
   change(item: Item, next: Item): void {
     // Detach first, because the old lease may read the key from the record that is about to be replaced.
-    if (item.lease !== next.lease) this.leases.detachStored(item.lease, item.key);
+    if (item.lease !== next.lease) this.leases.keys.detach(item.lease, item.key);
     this.items.replace(item, next);
 
     if (!countsTheSame(item, next)) {
@@ -227,12 +224,12 @@ export class Keyspace {
     if (item.lease !== next.lease) {
       this.attach(next);
     } else if (next.lease !== 0) {
-      this.leases.updateItem(next);
+      this.leases.keys.update(next);
     }
   }
 
   delete(item: Item): void {
-    this.leases.detachStored(item.lease, item.key);
+    this.leases.keys.detach(item.lease, item.key);
     this.queues.remove(item.key);
     this.#footprint.count(item, -1);
     this.items.delete(item);
@@ -247,7 +244,7 @@ export class Keyspace {
   /** Deletes a non-empty key range in O(log n), and returns its items. `collect` frees them later. */
   *cut(from: string, to: string, clusterVersion: number): Steps<RemovedItems> {
     const removed = this.items.cut(from, to);
-    this.leases.detachRange(from, to);
+    this.leases.keys.detachRangeFromLargeLeases(from, to);
     yield* this.#noteDeleted(removed);
     this.#garbage.push({ items: removed.all.from(), left: removed.all.size });
 
@@ -270,7 +267,7 @@ export class Keyspace {
 
   /** Ends a lease with many keys, marks them as deleted in O(log n), and returns them. `collect` frees them later. */
   *revokeLazily(id: Int64): Steps<RemovedItems> {
-    const removed = this.items.hide(id, this.leases.take(id)?.keyList as SortedList<AttachedKey>);
+    const removed = this.items.hide(id, this.leases.end(id)?.keyList as SortedList<AttachedKey>);
     yield* this.#noteDeleted(removed);
     return removed;
   }
@@ -294,7 +291,7 @@ export class Keyspace {
     // Undoing a write deletes the key and restores its old item. The delete ends a lease that is dedicated to the key,
     // so the restore must revive that lease.
     const revivesAll = !followsOldRule(clusterVersion, "rollbackLosesLease");
-    const endedBefore = revivesAll ? undefined : this.leases.ended();
+    const endedBefore = revivesAll ? undefined : this.leases.idsEndedInTransaction();
     const restore = (item: Item): void => {
       if (revivesAll || endedBefore?.has(item.lease)) this.leases.revive(item.lease);
       this.add(item);
@@ -371,6 +368,6 @@ export class Keyspace {
     // A lease without keys is a new one that reuses the id.
     if (this.leases.get(lease)?.keyCount === 0) return;
     const wasPutAgainWithLease = this.items.get(key)?.lease === lease;
-    if (!wasPutAgainWithLease) this.leases.detachStored(lease, key);
+    if (!wasPutAgainWithLease) this.leases.keys.detach(lease, key);
   }
 }

@@ -97,8 +97,8 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
  * Returns a lease's TTL and id for a reply. The id is left out if the lease is dedicated to one key, or if an etcd
  * client has chosen one that the Clerk cannot name.
  */
-function termsOf({ id, isOwn, ttlMs }: Granted): [ttlMs: number, lease?: number] {
-  return isOwn || typeof id !== "number" || id < 0 ? [ttlMs] : [ttlMs, id];
+function termsOf({ id, isDedicated, ttlMs }: Granted): [ttlMs: number, lease?: number] {
+  return isDedicated || typeof id !== "number" || id < 0 ? [ttlMs] : [ttlMs, id];
 }
 
 /**

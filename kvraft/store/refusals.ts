@@ -68,8 +68,8 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
 export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
   if (item === undefined || followsOldRule(context.rules, "freeLeaseObjects")) return null;
 
-  // If the key has such a lease already (`isOwn`), the new lease only replaces it.
-  if (keys.leases.objectOf(item.lease)?.isOwn === true) return null;
+  // If the key has such a lease already, the new lease only replaces it.
+  if (keys.leases.objectOf(item.lease)?.isDedicated === true) return null;
   return heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
 

@@ -141,6 +141,6 @@ function* runBranch(
   }
 
   if (refusal !== undefined || isDry) yield* store.rollBack();
-  yield* leases.endTransactionInSteps();
+  yield* leases.endTransaction();
   return refusal ?? [conditionsHeld, store.revision(), results];
 }

@@ -121,7 +121,7 @@ export class Writer {
   #advanceTtlClock(op: WriteOp | LeaderOp, context: WriteContext): void {
     const { leases } = this.#keys;
     const hasDeadlines = !followsOldRule(context.rules, "ttlsWithoutDeadlines");
-    leases.ttlClock.advance(stampOf(op), leases.term, hasDeadlines);
+    leases.ttlClock.advance(stampOf(op), leases.leaseClock.term, hasDeadlines);
   }
 
   *#dispatch(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
@@ -194,9 +194,9 @@ export class Writer {
   *#putFor([, key, value, id, ttlMs, queue]: PutFor, context: WriteContext): Steps<WriteResult> {
     // Of the keys with a TTL, only those of locks get keep-alives.
     const isLock = queue !== undefined;
-    const isRenewed = isLock || followsOldRule(context.rules, "allLeasesAreRenewed");
+    const getsKeepAlives = isLock || followsOldRule(context.rules, "allLeasesAreRenewed");
     yield* this.#keys.makeRoom(maxGrowthOf(key, value), context);
-    const result = this.#leaseWrites.putWithTtl(key, value, { id, ttlMs, isRenewed }, context);
+    const result = this.#leaseWrites.putWithTtl(key, value, { id, ttlMs, getsKeepAlives }, context);
     if (isRefusal(result)) return result;
 
     if (!isLock) return this.revision;
@@ -209,7 +209,7 @@ export class Writer {
   *#expire(op: Expire, context: WriteContext): Steps<number> {
     // Ignore an expiry from an earlier term. The store can also run on Paxos, which may commit such an entry after a
     // later leader has renewed these leases.
-    if (op[ExpireAt.term] < this.#keys.leases.term) return this.revision;
+    if (op[ExpireAt.term] < this.#keys.leases.leaseClock.term) return this.revision;
 
     for (const id of op[ExpireAt.leases]) {
       if (mustPause()) yield;
@@ -225,7 +225,7 @@ export class Writer {
   /** With a checkpoint, the leader records how much time has passed for the leases. */
   *#checkpoint(op: Checkpoint, context: WriteContext): Steps<number> {
     const { leases } = this.#keys;
-    yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
+    yield* leases.checkpoint(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
 
     // `apply` has already offered this command's timestamp to the TTL clock. But that clock ignores a timestamp from a
     // term that it does not know, and a new leader's term became known only in the line above. So offer it again.

@@ -100,7 +100,7 @@ export class LeaseLedger implements RenewalRecord {
   }
 
   /** The server calls this for each grant and keep-alive. */
-  onKept({ id }: Granted): void {
+  onRenewed({ id }: Granted): void {
     if (!this.#hasBegun) return;
     const now = this.#now();
     this.#renewedAt.set(id, now);
@@ -172,7 +172,7 @@ export class LeaseLedger implements RenewalRecord {
 
 /** Whether a process holds the lease and renews it. */
 function hasHolder(lease: Granted): boolean {
-  const isTtlOfOneKey = lease.isOwn;
+  const isTtlOfOneKey = lease.isDedicated;
   if (!isTtlOfOneKey) return true;
 
   // A key's TTL has a holder only if the key is a lock or a job. Other TTLs have their own rules for downtime.

@@ -333,7 +333,7 @@ export class GroupStore extends KvStore {
 
     // Clients could not renew their leases during the freeze, so they get their time again, as after an election. The
     // leases notice an election by a change of the term, and no leader has term 0.
-    (slot.store as KvStore).leases.term = 0;
+    (slot.store as KvStore).leases.leaseClock.term = 0;
     this.#set(shard, { ...slot, epoch: resumedEpoch(epoch), state: "serving" });
     return Outcome.done;
   }

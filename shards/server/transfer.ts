@@ -230,7 +230,7 @@ export class Arrival {
 
     // The terms of the old group mean nothing here. No leader has term 0, so the leases behave as after an election:
     // each lease that a client renews gets its whole TTL again, and the other leases keep their remaining time.
-    restored.keyspace.leases.term = 0;
+    restored.keyspace.leases.leaseClock.term = 0;
     return restored;
   }
 

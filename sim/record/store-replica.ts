@@ -145,7 +145,7 @@ export class StoreReplica {
   }
 
   #keysOfLease(id: Int64): Iterable<string> {
-    return this.#store.leases.get(id)?.keys ?? [];
+    return Array.from(this.#store.leases.get(id)?.keysFrom("") ?? [], fromByteString);
   }
 
   *#keysOfSteps(steps: readonly EtcdStep[]): Iterable<string> {

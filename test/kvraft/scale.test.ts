@@ -188,7 +188,7 @@ test.each(seedsOf(3))(
       if (round % 300 === 0) await store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
     }
     store.apply([OpKind.deleteRange, "", "", ""], BY);
-    for (const [lease] of store.leases.all()) store.apply([OpKind.revoke, lease], BY);
+    for (const { id } of store.leases.each()) store.apply([OpKind.revoke, id], BY);
     while (store.work());
     expect([store.bytes, store.leases.size]).toEqual([0, 0]);
   },

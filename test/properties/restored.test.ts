@@ -23,6 +23,7 @@ import { stamped } from "../harness/stamped-store.js";
 import { range } from "../kvraft/etcd-store.js";
 import { chunksOf, etcdPut } from "../kvraft/snapshots.js";
 import { holds } from "./property.js";
+import { keysOfLease, leaseRowsOf } from "../harness/leases.js";
 
 /** With more keys than this, a range refers to its items, and the encoder trusts their sizes. */
 const LOG_KEYS = 130;
@@ -96,9 +97,8 @@ function etcdExport(store: KvStore): unknown[] {
 }
 
 const leasesOf = (store: KvStore) =>
-  store.leases
-    .rows()
-    .map(([id]) => [id, [...(store.leaseOf(id)?.keys ?? [])]])
+  leaseRowsOf(store)
+    .map(([id]) => [id, keysOfLease(store.leaseOf(id))])
     .filter(([, keys]) => keys.length > 0);
 
 /** Begins a copy of a store. `onWrite` gets the store's later writes, and `finish` returns the copy after them. */

@@ -9,6 +9,7 @@ import { NO_LIMITS, type StateLimits } from "../../service/internal.js";
 import { randomBytes, randomKey, randomText, textOfSize } from "../harness/contents.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { holds } from "./property.js";
+import { leaseRowsOf } from "../harness/leases.js";
 
 const LARGE = 150_000;
 const drawn = <T>(draw: (random: Random) => T): fc.Arbitrary<T> =>
@@ -65,7 +66,7 @@ function sent(list: readonly unknown[]): WriteOp[] {
   });
 }
 
-const contentOf = (store: KvStore, leases = store.leases.rows()): unknown[] => [
+const contentOf = (store: KvStore, leases = leaseRowsOf(store)): unknown[] => [
   store.revision,
   store.bytes,
   leases,
@@ -139,7 +140,7 @@ const largestIn = (store: KvStore): number =>
  */
 function keptByRefusal(store: KvStore, op: WriteOp, rules: number): unknown[] {
   if (rules > 1 || op[0] !== OpKind.transaction) return contentOf(store);
-  const sharedLeases = store.leases.rows().filter(([, , isOwn]) => !isOwn);
+  const sharedLeases = leaseRowsOf(store).filter(([, , isDedicated]) => !isDedicated);
   return contentOf(store, sharedLeases);
 }
 

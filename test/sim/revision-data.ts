@@ -30,8 +30,8 @@ export class AskedStore {
 
   /** A key whose time is over, if there is one with a time. */
   expire(which: number): boolean {
-    const leases = [...this.store.leases.all()];
-    const [lease] = leases[which % leases.length] ?? [];
+    const leases = [...this.store.leases.each()];
+    const lease = leases[which % leases.length]?.id;
     return lease !== undefined && this.store.apply([OpKind.revoke, lease], RULES) === 1;
   }
 

@@ -96,12 +96,12 @@ export class TxnDryRun {
   }
 
   /**
-   * Unlike in etcd, a key can have a TTL. The store then makes a lease for that key alone (`isOwn`). Such a lease ends
+   * Unlike in etcd, a key can have a TTL. The store then makes a lease for that key alone. Such a lease ends
    * when an earlier step deletes the key, or puts it without that lease.
    */
   #hasEndedWithItsKey(lease: Int64): boolean {
     const granted = this.#keys.leaseOf(lease);
-    if (granted?.isOwn !== true) return false;
+    if (granted?.isDedicated !== true) return false;
 
     // The first key from "" on is the lease's only key. If it has none left, "" stands for a key that does not exist.
     const itsKey = granted.keyFrom("") ?? "";

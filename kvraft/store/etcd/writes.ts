@@ -135,7 +135,7 @@ class Txn extends TxnBudget {
       result = { failure: error.failure };
     }
 
-    yield* this.#keys.leases.endTransactionInSteps();
+    yield* this.#keys.leases.endTransaction();
     return result;
   }
 

@@ -20,106 +20,85 @@
 // the lock's epoch, and its second starts that epoch at 61 s. If this leader's last checkpoint says 65 s, a third
 // leader gives the lock 6 s.
 
-import { Pending, type Epoch } from "./epoch.js";
-
-/** The clock's time, and the term of the leader that advanced it last. */
-export interface ClockReading {
-  clockMs: number;
-  term: number;
-}
+import type { Epoch } from "./epoch.js";
 
 export class LeaseClock {
-  readonly #reading: ClockReading;
-  #fresh: Epoch = { startMs: Pending.fresh };
-  #renewing: Epoch = { startMs: Pending.renewing };
-  #closing: Epoch[] = [{ startMs: Pending.closing }];
-  #renewingLeases = 0;
-  #lastRestored: Epoch = this.#fresh;
-
-  /** The reading belongs to the caller, because it is two published fields of `Leases`, which a restore also sets. */
-  constructor(reading: ClockReading) {
-    this.#reading = reading;
-  }
-
-  get fresh(): Epoch {
-    return this.#fresh;
-  }
-
-  get renewing(): Epoch {
-    return this.#renewing;
-  }
-
-  get renewingLeases(): number {
-    return this.#renewingLeases;
-  }
-
-  /** Call this with 1 for each lease that is added to the store, and with -1 for each that is removed. */
-  count(epoch: Epoch, change: number): void {
-    if (epoch === this.#renewing) this.#renewingLeases += change;
-  }
+  /** The clock's time at the last checkpoint. */
+  ms = 0;
+  /** The term of the leader that wrote that checkpoint. */
+  term = 0;
+  fresh: Epoch = { state: "fresh", startMs: 0 };
+  renewing: Epoch = { state: "renewing", startMs: 0 };
+  /** The number of leases in `renewing`. */
+  renewingCount = 0;
+  #closing: Epoch[] = [{ state: "closing", startMs: 0 }];
+  #lastRestored = this.fresh;
 
   /**
    * A checkpoint from an earlier term is "stale", and changes nothing. Raft never commits one. But the store can also
    * run on Paxos, which may commit an earlier leader's entry after those of a later leader.
    */
-  checkpoint(term: number, clockMs: number): "applied" | "stale" {
-    const reading = this.#reading;
-    if (term < reading.term) return "stale";
-    reading.clockMs = Math.max(reading.clockMs, clockMs);
+  checkpoint(term: number, ms: number): "applied" | "stale" {
+    if (term < this.term) return "stale";
+    this.ms = Math.max(this.ms, ms);
 
-    for (const epoch of this.#closing) epoch.startMs = reading.clockMs;
-
-    this.#closing = [this.#fresh];
-    this.#fresh = { startMs: Pending.fresh };
-
-    const isNewLeader = term > reading.term;
-    if (isNewLeader) {
-      reading.term = term;
-      this.#closing.push(this.#renewing);
-      this.#renewing = { startMs: Pending.renewing };
-      this.#renewingLeases = 0;
+    for (const epoch of this.#closing) {
+      epoch.state = "onLeaseClock";
+      epoch.startMs = this.ms;
     }
 
-    for (const epoch of this.#closing) epoch.startMs = Pending.closing;
+    this.#closing = [this.fresh];
+    this.fresh = { state: "fresh", startMs: 0 };
+
+    const isNewLeader = term > this.term;
+    if (isNewLeader) {
+      this.term = term;
+      this.#closing.push(this.renewing);
+      this.renewing = { state: "renewing", startMs: 0 };
+      this.renewingCount = 0;
+    }
+
+    for (const epoch of this.#closing) epoch.state = "closing";
     return "applied";
   }
 
-  isRenewingIn(epoch: Epoch, term: number): boolean {
-    return epoch === this.#renewing && this.#reading.term === term;
+  /** Whether the leader of `term` may serve a keep-alive in this epoch without an entry in the log. */
+  isRenewing(epoch: Epoch, term: number): boolean {
+    return epoch === this.renewing && this.term === term;
   }
 
   /**
-   * Whether the epoch's leases would still have their full TTLs if the leader of `term` failed now. The answer allows
-   * for one checkpoint that is still in flight.
+   * Whether the epoch's leases would still have their full TTLs if the leader of `term` failed now. That leader may
+   * then confirm a keep-alive before it is in the log. The answer allows for one checkpoint that is still in flight.
    */
   keepsFullTtl(epoch: Epoch, term: number): boolean {
     // A closing epoch is safe only once this term has a checkpoint. Until then, Paxos may still commit an earlier
     // leader's checkpoint, which would start the epoch's TTLs too early.
-    return epoch === this.#renewing || (epoch.startMs === Pending.closing && this.#reading.term === term);
+    return epoch === this.renewing || (epoch.state === "closing" && this.term === term);
   }
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /**
-   * Returns a function that gives each epoch's `startMs` as it is now. A snapshot is encoded later, and by then a
-   * checkpoint may have moved the pending epochs. A started epoch never changes.
+   * Returns a function that gives each epoch as it is now. A snapshot is encoded later, and by then a checkpoint may
+   * have moved the epochs that have not started. A started epoch never changes.
    */
-  captureStarts(): (epoch: Epoch) => number {
-    const starts = new Map(this.#pendingEpochs().map((epoch) => [epoch, epoch.startMs]));
-    return (epoch) => starts.get(epoch) ?? epoch.startMs;
+  captureEpochs(): (epoch: Epoch) => Epoch {
+    const copies = new Map(this.#notStarted().map((epoch) => [epoch, { ...epoch }]));
+    return (epoch) => copies.get(epoch) ?? epoch;
   }
 
   /**
-   * Returns the epoch for a lease from a snapshot. A pending one must be this clock's own object, or no checkpoint
-   * would start it. A started one is shared with the previous lease if it can be, which saves memory.
+   * Returns the epoch that a lease from a snapshot joins. One that has not started must be this clock's own object, or
+   * no checkpoint would start it. A started one is shared with the previous lease if it can be, which saves memory.
    */
-  restoreEpoch(startMs: number): Epoch {
-    const known = [this.#lastRestored, ...this.#pendingEpochs()];
-    this.#lastRestored = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
+  restoreEpoch(stored: Epoch): Epoch {
+    const isSame = ({ state, startMs }: Epoch): boolean => state === stored.state && startMs === stored.startMs;
+    this.#lastRestored = [this.#lastRestored, ...this.#notStarted()].find(isSame) ?? stored;
     return this.#lastRestored;
   }
 
-  #pendingEpochs(): Epoch[] {
-    return [this.#fresh, this.#renewing, ...this.#closing];
+  #notStarted(): Epoch[] {
+    return [this.fresh, this.renewing, ...this.#closing];
   }
 }

@@ -34,6 +34,7 @@ export class LeaseKeys {
     this.#large.delete(lease);
   }
 
+  /** A lease that becomes large drops the items for which `isDeleted` is true. */
   attach(item: Item, isDeleted: (item: Item) => boolean): void {
     const lease = this.#leaseWithId(item.lease);
     if (lease === undefined) return;
@@ -48,17 +49,17 @@ export class LeaseKeys {
     this.#table.saveKeys(lease);
   }
 
+  /** Tells an item's lease of the item's next version. */
   update(item: Item): void {
     const lease = this.#table.get(item.lease);
     lease?.update(item, this.#table.pointerFor(lease, item));
   }
 
-  /** Returns the lease if it has ended. */
-  detach(id: Int64, key: string): Granted | undefined {
+  detach(id: Int64, key: string): void {
     const lease = this.#leaseWithId(id);
-    if (lease === undefined) return undefined;
+    if (lease === undefined) return;
     lease.detach(key);
-    return this.#afterDetach(lease) === "ended" ? lease : undefined;
+    this.#afterDetach(lease);
   }
 
   detachRangeFromLargeLeases(from: string, to: string): void {
@@ -68,14 +69,13 @@ export class LeaseKeys {
     }
   }
 
-  #afterDetach(lease: Granted): "ended" | "kept" {
+  #afterDetach(lease: Granted): void {
     if (lease.keyCount < 2) this.#large.delete(lease);
-    if (lease.isOwn && lease.keyCount === 0) {
+    if (lease.isDedicated && lease.keyCount === 0) {
       this.#endLease(lease);
-      return "ended";
+    } else {
+      this.#table.saveKeys(lease);
     }
-    this.#table.saveKeys(lease);
-    return "kept";
   }
 
   /** Most items have the id 0, for no lease, and need no lookup. */

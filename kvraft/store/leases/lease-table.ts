@@ -19,7 +19,7 @@ export class LeaseTable {
   readonly #packed: TtlLeases;
   readonly #keyRefs: KeyRefs | undefined;
   readonly #objectsById = new IdMap<Granted>();
-  /** The same objects in a dense array, which a snapshot can copy quickly. Each has its index in `slot`. */
+  /** The same objects in a dense array, which a snapshot can copy quickly. Each has its index in `tableIndex`. */
   readonly #objects: Granted[] = [];
   #sharedCount = 0;
   readonly #countsByOwner = new Map<string, number>();
@@ -68,7 +68,7 @@ export class LeaseTable {
       this.#packed.save(lease);
     } else {
       this.#objectsById.set(lease.id, lease);
-      lease.slot = this.#objects.length;
+      lease.tableIndex = this.#objects.length;
       this.#objects.push(lease);
     }
     this.#count(lease, 1);
@@ -82,10 +82,10 @@ export class LeaseTable {
       // Keep the array dense: its last lease moves into the freed slot.
       const last = this.#objects.pop() as Granted;
       if (last !== lease) {
-        this.#objects[lease.slot] = last;
-        last.slot = lease.slot;
+        this.#objects[lease.tableIndex] = last;
+        last.tableIndex = lease.tableIndex;
       }
-      lease.slot = -1;
+      lease.tableIndex = -1;
     }
     this.#count(lease, -1);
   }
@@ -103,8 +103,8 @@ export class LeaseTable {
     return isPackedLease(lease) ? undefined : this.#keyRefs?.pointerTo(item);
   }
 
-  #count({ isOwn, owner = "" }: Granted, change: 1 | -1): void {
-    if (!isOwn) this.#sharedCount += change;
+  #count({ isDedicated, owner = "" }: Granted, change: 1 | -1): void {
+    if (!isDedicated) this.#sharedCount += change;
     if (owner === "") return;
 
     const count = (this.#countsByOwner.get(owner) ?? 0) + change;

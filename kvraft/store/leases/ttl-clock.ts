@@ -16,7 +16,7 @@
 
 import { MAX_TTL_MS } from "../../commands.js";
 import type { ConfirmedTime, Stamp } from "../../stamps.js";
-import { decodeTtlStart, ttlEpochAt, type Epoch } from "./epoch.js";
+import { ttlEpochAt, type Epoch } from "./epoch.js";
 import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
 
 const StampAt = { term: 0, confirmed: 3 } as const;
@@ -29,7 +29,7 @@ export class TtlClock {
   ms = 0;
   wallMs = 0;
   /** The number of leases that count by this clock. */
-  leases = 0;
+  leaseCount = 0;
 
   // The store calls `advance` at the start of each command. That resets `epoch`. A valid stamp sets both fields.
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
@@ -46,12 +46,12 @@ export class TtlClock {
    * If the command has no stamp, or one of another term, the clock stays and `epoch` becomes undefined. Another term
    * can occur on Paxos, which may commit an earlier leader's entry after those of a later leader.
    */
-  advance(stamp: Stamp | undefined, term: number, isVersion4OrLater: boolean): void {
+  advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
     this.epoch = undefined;
     if (stamp?.[StampAt.term] !== term) return;
 
     const [, clockMs, wallMs] = stamp;
-    if (isVersion4OrLater) this.#deadlines ??= this.#deriveDeadlines();
+    if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
     this.#offsetMs = offsetOf(clockMs, wallMs);
     this.epoch = ttlEpochAt(clockMs);
 
@@ -91,7 +91,7 @@ export class TtlClock {
 
   /** Records the deadline of a TTL that the current command sets, and returns its epoch. */
   start(ttlMs: number): Epoch | undefined {
-    if (this.epoch !== undefined) this.#deadlines?.add(decodeTtlStart(this.epoch), ttlMs, this.#offsetMs);
+    if (this.epoch !== undefined) this.#deadlines?.add(this.epoch.startMs, ttlMs, this.#offsetMs);
     return this.epoch;
   }
 

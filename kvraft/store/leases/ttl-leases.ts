@@ -15,91 +15,32 @@ import type { Lookup } from "../items/items.js";
 import type { KeyRefs } from "../key-refs.js";
 import type { Leaf } from "../tree/leaf.js";
 import { PriorityList } from "../tree/priority-list.js";
-import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "../tree/records.js";
 import { checkedRecord, readPage } from "../tree/saved-pages.js";
 import { ttlEpochAt, ttlStartOf } from "./epoch.js";
+import { decodeLeaseRecord, encodeLeaseRecord, isPackedId, keyOfId } from "./stored-forms.js";
+import { LEASE_RECORD, type LeaseRecord } from "./stored-forms.js";
 import type { TtlClock } from "./ttl-clock.js";
 
 /**
- * A lease as the tree stores it. The tree requires the field names `key`, `version` and `modified`, which have other
- * meanings here. Snapshots hold these records.
- */
-export interface TtlRecord {
-  /** The id, as `ID_BYTES` big-endian bytes. */
-  readonly key: string;
-  /** The TTL in milliseconds. */
-  readonly version: number;
-  /** The start of the TTL on the TTL clock. */
-  readonly modified: number;
-  /** The lease's key, or null if it has none, several, or a pointer to it (key-refs.ts). */
-  readonly attached: string | null;
-}
-
-const ID_BYTES = 7;
-
-function keyOfId(id: number): string {
-  const high = Math.floor(id / 2 ** 32);
-  const low = id >>> 0;
-  return String.fromCharCode(
-    high >>> 16,
-    byte(high >>> 8),
-    byte(high),
-    low >>> 24,
-    byte(low >>> 16),
-    byte(low >>> 8),
-    byte(low),
-  );
-}
-
-const byte = (bits: number): number => bits & 0xff;
-
-function idOfKey(key: string): number {
-  let id = 0;
-  for (let i = 0; i < key.length; i++) id = id * 256 + key.charCodeAt(i);
-  return id;
-}
-
-const isPackedId = (id: Int64): id is number => Number.isSafeInteger(id) && id > 0;
-
-const TTL_RECORD: RecordFormat<TtlRecord> = {
-  fits({ key, attached }: TtlRecord): boolean {
-    return key.length === ID_BYTES && isPackedId(idOfKey(key)) && (attached?.length ?? 0) <= MAX_PACKED_KEY;
-  },
-  write({ version, modified, attached }: TtlRecord, output: RecordWriter): void {
-    output.number(version);
-    output.number(modified);
-    output.number(Number(attached !== null));
-    output.latin1(attached ?? "");
-  },
-  read(key: string, input: RecordReader): TtlRecord {
-    const version = input.number();
-    const modified = input.number();
-    return { key, version, modified, attached: input.number() === 0 ? null : input.latin1() };
-  },
-};
-
-/**
- * Whether a lease belongs in `TtlLeases`, which it does if a record can describe it. A record has no field for an owner
- * or for `isOwn`, and holds only non-negative integers. So the lease must be dedicated to one key, have no owner, and
- * count by the TTL clock, in whole milliseconds.
+ * Whether a lease belongs in `TtlLeases`, which it does if a record can describe it. A record holds only non-negative
+ * integers.
  *
  * The answer never changes for one `Granted`, because a renewal replaces that object.
  */
-export function isPackedLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean {
+export function isPackedLease({ id, isDedicated, owner, epoch, ttlMs }: Granted): boolean {
   const hasWholeTimes = Number.isSafeInteger(ttlStartOf(epoch)) && Number.isSafeInteger(ttlMs) && ttlMs >= 0;
-  return isOwn && hasWholeTimes && owner === undefined && isPackedId(id);
+  return isDedicated && hasWholeTimes && owner === undefined && isPackedId(id);
 }
 
 export class TtlLeases {
   readonly #clock: TtlClock;
   readonly #lookup: Lookup;
   readonly #keyRefs: KeyRefs | undefined;
-  /** The tree computes a record's weight from its `version` and `modified`, which here are the TTL and its start. */
-  readonly #records = new PriorityList(TTL_RECORD, (ttlMs, startMs) => -this.#endOf(ttlMs, startMs));
+  readonly #records = new PriorityList(LEASE_RECORD, (ttlMs, startMs) => -this.#endOf(ttlMs, startMs));
   /** The rare leases to which a client has attached further keys. */
   readonly #withSeveralKeys = new Map<Int64, Granted>();
   /** The downtime that this replica has counted as the leader. It affects only the queue. */
-  confirmed: ConfirmedTime | undefined;
+  confirmedDowntime: ConfirmedTime | undefined;
 
   constructor(clock: TtlClock, lookup: Lookup, keyRefs?: KeyRefs) {
     this.#clock = clock;
@@ -123,17 +64,17 @@ export class TtlLeases {
   }
 
   /** Returns the lease that a record describes. */
-  leaseOf({ key, version: ttlMs, modified: startMs, attached }: TtlRecord): Granted {
-    const id = idOfKey(key);
+  leaseOf(record: LeaseRecord): Granted {
+    const { id, ttlMs, startMs, itemKey } = decodeLeaseRecord(record);
 
     // A lease with several keys has an object. But the record may come from an old view of the tree, and the id may
     // belong to a newer lease by now. So the object is used only if it matches the record.
-    const known = attached === null ? this.#withSeveralKeys.get(id) : undefined;
+    const known = itemKey === null ? this.#withSeveralKeys.get(id) : undefined;
     if (known?.ttlMs === ttlMs && ttlStartOf(known.epoch) === startMs) return known;
 
-    const terms = { id, ttlMs, isOwn: true, owner: undefined };
-    const itemKey = attached ?? this.#keyRefs?.get(id);
-    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, itemKey === undefined ? [] : [itemKey]);
+    const terms = { id, ttlMs, isDedicated: true, owner: undefined };
+    const key = itemKey ?? this.#keyRefs?.get(id);
+    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, key === undefined ? [] : [key]);
   }
 
   /** Adds or updates a lease, and puts it into the queue. */
@@ -146,8 +87,8 @@ export class TtlLeases {
     }
 
     this.#keyRefs?.delete(id);
-    const attached = keyCount === 1 ? this.#copyOrReferTo(id, lease.keyFrom("") as string) : null;
-    this.#records.add({ key: keyOfId(id as number), version: ttlMs, modified: ttlStartOf(epoch) as number, attached });
+    const itemKey = keyCount === 1 ? this.#copyOrReferTo(id, lease.keyFrom("") as string) : null;
+    this.#records.add(encodeLeaseRecord({ id: id as number, ttlMs, startMs: epoch.startMs, itemKey }));
   }
 
   /**
@@ -170,13 +111,13 @@ export class TtlLeases {
    */
   all(startedAfterMs?: number): Generator<Granted> {
     const records = this.#records.freeze();
-    // A record's `modified` is the start of its TTL. The two empty bounds mean all ids.
+    // The tree knows a TTL's start as `modified`. The two empty bounds mean all ids.
     return this.#leasesOf(
       startedAfterMs === undefined ? records.from() : records.modifiedAfter(startedAfterMs, "", ""),
     );
   }
 
-  *#leasesOf(records: Iterable<TtlRecord>): Generator<Granted> {
+  *#leasesOf(records: Iterable<LeaseRecord>): Generator<Granted> {
     for (const record of records) yield this.leaseOf(record);
   }
 
@@ -188,11 +129,11 @@ export class TtlLeases {
   }
 
   endOf({ epoch, ttlMs }: Granted): number {
-    return this.#endOf(ttlMs, ttlStartOf(epoch) as number);
+    return this.#endOf(ttlMs, epoch.startMs);
   }
 
   #endOf(ttlMs: number, startMs: number): number {
-    return startMs + ttlMs - this.#clock.extraMs(startMs, this.confirmed);
+    return startMs + ttlMs - this.#clock.extraMs(startMs, this.confirmedDowntime);
   }
 
   /**
@@ -208,7 +149,7 @@ export class TtlLeases {
    * Orders the queue again after downtime was counted. It yields after each page, and the leases may change meanwhile.
    */
   *reorder(): Generator<void> {
-    if (!this.#clock.hasExtra(this.confirmed)) return;
+    if (!this.#clock.hasExtra(this.confirmedDowntime)) return;
 
     // `reweigh` recomputes the weights in one leaf, and returns a key of the next leaf.
     let nextKey = this.#records.reweigh("");
@@ -221,14 +162,14 @@ export class TtlLeases {
   // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /** Returns the leaves as they are now, or null if a lease has several keys, which its record cannot name. */
-  leaves(): Iterable<Leaf<TtlRecord>> | null {
+  leaves(): Iterable<Leaf<LeaseRecord>> | null {
     return this.#withSeveralKeys.size > 0 ? null : this.#records.freeze().leaves();
   }
 
   /** Adds the leases of a saved page. @throws InvariantError */
   restorePage(records: unknown): void {
-    const page = readPage<TtlRecord>(records, (bytes, offset) => checkedRecord(TTL_RECORD, bytes, offset));
+    const page = readPage<LeaseRecord>(records, (bytes, offset) => checkedRecord(LEASE_RECORD, bytes, offset));
     this.#records.append(page);
-    this.#clock.leases += page.slots.length;
+    this.#clock.leaseCount += page.slots.length;
   }
 }

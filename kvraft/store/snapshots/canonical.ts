@@ -8,7 +8,7 @@ import { encodeIntoSharedBuffer } from "../../../runtime/index.js";
 import { extendChecksum } from "../../../service/internal.js";
 import { costOf, ITEM_BYTES, type Item } from "../items/items.js";
 import type { Keyspace } from "../keyspace.js";
-import type { TimedLeaseRow } from "../leases/leases.js";
+import type { LeaseRow } from "../leases/stored-forms.js";
 import { PackedMap } from "../packed-map.js";
 import { fromStored } from "../items/stored-value.js";
 import { headerOf } from "./store-snapshot.js";
@@ -27,7 +27,7 @@ export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion
   // The history is left out, so its oldest revision is given as the one after the newest.
   const header = headerOf(keys, revision, revision + 1, clusterVersion);
   const items = keys.items.copy().scan();
-  const leases = keys.leases.snapshot();
+  const leases = keys.leases.rows();
   // A key's own lease ends with the key. But if the key was deleted lazily, the lease stays in the table until the key
   // is garbage-collected, and must be left out here. So if there is garbage, note which leases still have a key.
   const leasesWithKeys = keys.hasGarbage ? new PackedMap() : null;
@@ -64,12 +64,12 @@ function* itemChunks(items: Iterable<Item | null>, leasesWithKeys: PackedMap | n
 }
 
 /** Yields pauses, and then one chunk with the sum of the leases' checksums. A sum does not depend on their order. */
-function* checksumOfLeases(leases: Iterable<TimedLeaseRow>, leasesWithKeys: PackedMap | null): Generator<Uint8Array> {
+function* checksumOfLeases(leases: Iterable<LeaseRow>, leasesWithKeys: PackedMap | null): Generator<Uint8Array> {
   let sum = 0;
   let rows = 0;
   for (const row of leases) {
-    const [id, , isOwn] = row;
-    const hasEnded = isOwn && leasesWithKeys !== null && leasesWithKeys.get(String(id)) === undefined;
+    const [id, , isDedicated] = row;
+    const hasEnded = isDedicated && leasesWithKeys !== null && leasesWithKeys.get(String(id)) === undefined;
     if (!hasEnded) sum = (sum + extendChecksum(0, encodeIntoSharedBuffer(row))) >>> 0;
     if (++rows % ROWS_PER_CHUNK === 0) yield PAUSE;
   }

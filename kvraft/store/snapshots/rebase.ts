@@ -70,5 +70,5 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
       }
     }
   }
-  return encodeChunks(header, store.leases.snapshot(), items(), []);
+  return encodeChunks(header, store.leases.rows(), items(), []);
 }

@@ -16,7 +16,8 @@ import { pastOf, WHOLE_VALUE, type Past } from "../history/change-log.js";
 import { History, MAX_UNPACKED_BYTES } from "../history/history.js";
 import { sizeOf, type Item } from "../items/items.js";
 import { Keyspace } from "../keyspace.js";
-import type { Granted, LeaseRow, TimedLeaseRow } from "../leases/leases.js";
+import type { Granted } from "../leases/leases.js";
+import type { LeaseRow } from "../leases/stored-forms.js";
 import { spareBytes, type Retention } from "../history/retention.js";
 import { ChunkKind, FORMAT, ITEM_CELLS, ItemAt, LEASE_CELLS, PAST_CELLS } from "./store-snapshot.js";
 import { CHUNK_BYTES, TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "./store-snapshot.js";
@@ -168,7 +169,7 @@ export class RestoredState {
         for (const row of rows(LEASE_CELLS)) keyspace.leases.restore(row as unknown as LeaseRow);
         return;
       case ChunkKind.timedLeases:
-        for (const row of rows(TIMED_LEASE_CELLS)) keyspace.leases.restore(row as unknown as TimedLeaseRow);
+        for (const row of rows(TIMED_LEASE_CELLS)) keyspace.leases.restore(row as unknown as LeaseRow);
         return;
       case ChunkKind.items:
       case ChunkKind.basedItems: {
@@ -218,7 +219,8 @@ export class RestoredState {
     keyspace.floor = floor;
     keyspace.compacted = compacted;
     history.oldest = revision + 1 - historyRevisions;
-    Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
+    keyspace.leases.leaseClock.ms = clockMs ?? 0;
+    keyspace.leases.leaseClock.term = term;
     keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
   }
 
@@ -289,7 +291,7 @@ export class RestoredState {
     for (let left = SLICE_LEASES; left > 0; left--) {
       const lease = this.#leasesToCheck.next().value;
       if (lease === undefined) return false;
-      if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
+      if (lease.isDedicated && lease.keyCount === 0) leases.end(lease.id);
     }
     return true;
   }

@@ -11,7 +11,7 @@ import { isAppend, type Past } from "../history/change-log.js";
 import { costOf, ITEM_BYTES, type Item } from "../items/items.js";
 import { withLongKeysUnpacked } from "../key-refs.js";
 import type { Keyspace } from "../keyspace.js";
-import type { TimedLeaseRow } from "../leases/leases.js";
+import type { LeaseRow } from "../leases/stored-forms.js";
 import { fromStored } from "../items/stored-value.js";
 import { savedPages } from "../tree/saved-pages.js";
 import type { CohortRow } from "../leases/wall-deadlines.js";
@@ -48,7 +48,7 @@ export const FORMAT = 3;
 export function headerOf(keys: Keyspace, revision: number, oldest: number, clusterVersion: number): SnapshotHeader {
   const { compacted, deletedVersion, floor, leases } = keys;
   const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
-  const timed = [...common, leases.clockMs, leases.term] as const;
+  const timed = [...common, leases.leaseClock.ms, leases.leaseClock.term] as const;
   // A restore infers the form of the keys and rows from the length of the header.
   if (followsOldRule(clusterVersion, "shortSnapshots")) return common;
   if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, ...leases.ttlClock.save()];
@@ -111,7 +111,7 @@ const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[
  */
 export function* encodeChunks(
   header: SnapshotHeader,
-  leases: Iterable<TimedLeaseRow>,
+  leases: Iterable<LeaseRow>,
   items: Iterable<Item | null>,
   history: Iterable<Past>,
 ): Generator<Uint8Array> {
@@ -128,7 +128,7 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   const { leases } = keys;
   // The leases of TTLs are saved as pages, unless `leaves` returns null because they do not all fit that form.
   const ttlLeaves = leases.ttls.leaves();
-  const otherLeases = ttlLeaves === null ? leases.snapshot() : leases.rowsOf(leases.objects.slice());
+  const otherLeases = ttlLeaves === null ? leases.rows() : leases.rows(leases.objects.slice());
   // `all` would include deleted items that await collection, but there are none.
   const itemLeaves = keys.items.copy().all.leaves();
   // A lease refers to a long key by its place in memory, which cannot be saved (key-refs.ts). So such items are taken
@@ -142,7 +142,7 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
     // follow their page as rows.
     for (const { records, objects } of savedPages(ttlLeaves ?? [], PAGE_CHUNK_BYTES)) {
       yield encodeIntoSharedBuffer([ChunkKind.ttlPage, records]);
-      yield* leaseRows(leases.rowsOf(objects.map((record) => leases.ttls.leaseOf(record))));
+      yield* leaseRows(leases.rows(objects.map((record) => leases.ttls.leaseOf(record))));
     }
     for (const { records, objects } of savedPages(itemLeaves, PAGE_CHUNK_BYTES, unpack)) {
       yield encodeIntoSharedBuffer([ChunkKind.itemPage, records]);
@@ -155,7 +155,7 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
 // Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. Without
 // `isVersion2OrLater`, the rows have the shorter form of cluster version 1.
 
-function leaseRows(leases: Iterable<TimedLeaseRow>, isVersion2OrLater = true): Generator<Uint8Array> {
+function leaseRows(leases: Iterable<LeaseRow>, isVersion2OrLater = true): Generator<Uint8Array> {
   if (isVersion2OrLater) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
   return pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
 }

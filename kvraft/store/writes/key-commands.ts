@@ -96,7 +96,9 @@ export class KeyCommands {
     }
 
     const ttlMs = ttlOfPut(op);
-    if (ttlMs !== undefined) return this.#leaseWrites.putWithTtl(key, value, { id, ttlMs, isRenewed: false }, context);
+    if (ttlMs !== undefined) {
+      return this.#leaseWrites.putWithTtl(key, value, { id, ttlMs, getsKeepAlives: false }, context);
+    }
 
     if (this.#keys.leaseOf(id) === undefined) return [Refused.lease, 0, 0];
     return this.#itemWrites.put(key, item, value, id, context);
@@ -107,7 +109,7 @@ export class KeyCommands {
     const item = this.#keys.items.get(key);
     if (item === undefined) return 0 - this.#revision.number;
 
-    const result = this.#leaseWrites.putWithTtl(key, item.value, { id, ttlMs, isRenewed: false }, context);
+    const result = this.#leaseWrites.putWithTtl(key, item.value, { id, ttlMs, getsKeepAlives: false }, context);
     return isRefusal(result) ? result : this.#revision.number;
   }
 
@@ -144,7 +146,12 @@ export class KeyCommands {
     context: WriteContext,
   ): number | Refusal {
     if (item === undefined && ttlMs !== undefined) {
-      return this.#leaseWrites.putWithTtl(key, String(sum), { id: id as number, ttlMs, isRenewed: false }, context);
+      return this.#leaseWrites.putWithTtl(
+        key,
+        String(sum),
+        { id: id as number, ttlMs, getsKeepAlives: false },
+        context,
+      );
     }
     return this.#itemWrites.put(key, item, String(sum), item?.lease ?? NO_LEASE, context);
   }

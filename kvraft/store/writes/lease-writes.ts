@@ -1,7 +1,7 @@
 // The writes that create and end leases. When a lease ends, the keys that are attached to it are deleted.
 //
 // - A *shared* lease is granted by a command of its own, and any number of puts may then name its id.
-// - A *dedicated* lease (`isOwn`) gives one key its TTL. The put creates it, and it ends with its key.
+// - A *dedicated* lease gives one key its TTL. The put creates it, and it ends with its key.
 //
 // The command brings the id in both cases. A lease never ends by a replica's own clock: the leader logs its expiry.
 
@@ -27,7 +27,7 @@ export interface DedicatedLease {
   readonly id: number;
   readonly ttlMs: number;
   /** Whether it gets keep-alives, as the lease of a lock does. */
-  readonly isRenewed: boolean;
+  readonly getsKeepAlives: boolean;
 }
 
 export class LeaseWrites {
@@ -50,7 +50,7 @@ export class LeaseWrites {
     if (refusal !== null) return refusal;
 
     if (keys.leaseOf(id) !== undefined) return ID_IN_USE;
-    const isGranted = keys.leases.grant(id, ttlMs, /* isOwn */ false, /* isRenewed */ true, owner);
+    const isGranted = keys.leases.grant({ id, ttlMs, isDedicated: false, owner }, /* getsKeepAlives */ true);
     return isGranted ? GRANTED : ID_IN_USE;
   }
 
@@ -73,20 +73,20 @@ export class LeaseWrites {
   putWithTtl(key: string, value: StoredValue, lease: DedicatedLease, context: WriteContext): number | Refusal {
     const keys = this.#keys;
     const { leases } = keys;
-    const { id, ttlMs, isRenewed } = lease;
+    const { id, ttlMs, getsKeepAlives } = lease;
     if (keys.leaseOf(id) !== undefined) return [Refused.lease, 0, 0];
     const item = keys.items.get(key);
 
     // The lease can be a packed record only if it gets no keep-alives, and if the TTL clock has accepted this command's
     // timestamp, which sets `epoch`. Otherwise it is a JavaScript object, which needs room on the heap.
-    const isObject = isRenewed || leases.ttlClock.epoch === undefined;
+    const isObject = getsKeepAlives || leases.ttlClock.epoch === undefined;
     const refusal = isObject ? leaseObjectRefusalOf(keys, item, context) : null;
     if (refusal !== null) return refusal;
 
-    leases.grant(id, ttlMs, /* isOwn */ true, isRenewed);
+    leases.grant({ id, ttlMs, isDedicated: true, owner: undefined }, getsKeepAlives);
     const result = this.#itemWrites.put(key, item, value, id, context);
     if (isRefusal(result)) {
-      leases.take(id);
+      leases.end(id);
       return result;
     }
 
@@ -108,7 +108,7 @@ export class LeaseWrites {
       return REVOKED;
     }
 
-    const lease = keys.leases.take(id) as Granted;
+    const lease = keys.leases.end(id) as Granted;
     for (const key of lease.keysFrom("")) {
       // The lease may still list a key that a lazy delete has removed, and that may have been put again since.
       const item = keys.items.get(key);

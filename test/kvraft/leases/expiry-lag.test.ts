@@ -143,7 +143,7 @@ test.each([0, 1, 2, 3])(
         if (checkpoints++ === refused) throw new NotLeaderError(null);
         store.apply(op, context);
         for (const id of keptAt.keys()) {
-          if (leases.remainingMs(leases.get(id)!, leases.clockMs) < ttlMs) shortened.push(id);
+          if (leases.remainingMs(leases.get(id)!, leases.leaseClock.ms) < ttlMs) shortened.push(id);
         }
       };
       const state = { leadingTerm: () => 1, readBarrier: async () => {} };

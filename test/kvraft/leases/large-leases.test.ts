@@ -10,6 +10,7 @@ import { LARGE_LEASE_KEYS } from "../../../kvraft/store/leases/leases.js";
 import { SeededRandom } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
+import { leaseRowsOf } from "../../harness/leases.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e5 } };
 
@@ -138,7 +139,7 @@ test.each(seedsOf(1))(
     }
     for (const store of [never, sometimes]) {
       while (store.work());
-      expect([store.bytes, store.leases.rows()]).toEqual([eager.bytes, eager.leases.rows()]);
+      expect([store.bytes, leaseRowsOf(store)]).toEqual([eager.bytes, leaseRowsOf(eager)]);
     }
   },
 );

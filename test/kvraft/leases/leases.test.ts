@@ -12,7 +12,7 @@ import {
   type WriteOp,
 } from "../../../kvraft/internal.js";
 import { LeaseExpiry } from "../../../kvraft/server/lease-expiry.js";
-import { Leases } from "../../../kvraft/store/leases/leases.js";
+import type { Leases } from "../../../kvraft/store/leases/leases.js";
 import { type Clock, TimeoutError } from "../../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
@@ -62,26 +62,26 @@ function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry
 
 test("a lease whose expiry is in the log cannot be renewed, however late that entry commits", () =>
   simulate({ seed }, async ({ clock }) => {
-    const leases = new Leases();
+    const leases = new KvStore().leases;
     const { ended } = leaderOf(clock, () => leases);
-    leases.grant(7, 1000);
+    leases.grant({ id: 7, ttlMs: 1000, isDedicated: false, owner: undefined }, /* getsKeepAlives */ true);
     await clock.sleep(900);
-    expect(leases.keep(7)).toBe(1000);
+    expect(leases.renew(7)).toBe(1000);
     await clock.sleep(900);
     expect(ended).toEqual([]);
     await clock.sleep(200);
     expect(ended).toEqual([7]);
-    expect(leases.keep(7)).toBe(0);
+    expect(leases.renew(7)).toBe(0);
     await clock.sleep(60_000);
     expect(ended).toEqual([7]);
   }));
 
 test("a leader that restores its state after its election expires the leases in it", () =>
   simulate({ seed }, async ({ clock }) => {
-    let leases = new Leases();
+    let leases = new KvStore().leases;
     const { ended, expiry } = leaderOf(clock, () => leases);
-    const restored = new Leases();
-    restored.grant(8, 1000);
+    const restored = new KvStore().leases;
+    restored.grant({ id: 8, ttlMs: 1000, isDedicated: false, owner: undefined }, /* getsKeepAlives */ true);
     restored.listener = expiry;
     leases = restored;
     expiry.onReplaced();
@@ -256,7 +256,7 @@ test("entries of an earlier leader that Paxos chooses late neither expire a leas
   apply(OpKind.checkpoint, 5, 100, []);
   apply(OpKind.checkpoint, 4, 9000, []);
   apply(OpKind.expire, 4, [7]);
-  expect([store.size, store.leases.clockMs]).toEqual([1, 100]);
+  expect([store.size, store.leases.leaseClock.ms]).toEqual([1, 100]);
   apply(OpKind.expire, 5, [7]);
   expect(store.size).toBe(0);
 });

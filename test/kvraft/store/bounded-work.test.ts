@@ -11,6 +11,7 @@ import { Usage } from "../../../shards/server/usage.js";
 import { randomWrites } from "../../harness/random-writes.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { ALL, COSTLY_CASES, KEYS, leased, puts, times } from "./costly-cases.js";
+import { leaseRowsOf } from "../../harness/leases.js";
 
 const SLICE = 128;
 /** A slice may end with one block of keys, which is the smallest step of the garbage collection. */
@@ -104,5 +105,5 @@ test.each([1, 3])("random writes have the same results and history at every paus
 test("an expiry of empty leases spares one that has got a key", () => {
   const store = storeAfter([...leased(3), [OpKind.deleteRange, "k/", "k/10001", ""]], 3);
   store.apply([OpKind.expire, 0, [1, 2, 3], true] as never, contextOf(3));
-  expect([store.size, store.leases.rows()]).toEqual([1, [[1, 1000, false]]]);
+  expect([store.size, leaseRowsOf(store)]).toEqual([1, [[1, 1000, false]]]);
 });

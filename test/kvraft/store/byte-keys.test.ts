@@ -11,6 +11,7 @@ import { decode, SeededRandom } from "../../../runtime/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../../harness/random-keys.js";
 import { cases, SEED, seedsOf } from "../../harness/runner/depth.js";
 import { chunksOf, contextOf, etcdPut, restored } from "../snapshots.js";
+import { keysOfLease } from "../../harness/leases.js";
 
 const V1 = contextOf(1);
 const V2 = contextOf(2);
@@ -28,7 +29,7 @@ test("the upgrade keeps dedicated and large leases, wait queues, and a snapshot 
   const pending = store.snapshot();
   store.onRules(2);
   expect(store.apply([OpKind.putFor, "locks/，/b", "", 3, 1000, "locks/，/"], V2)).toEqual([store.revision, 1]);
-  expect([store.leases.get(1)?.keyCount, store.leases.get(2)?.keys]).toEqual([2048, new Set(["locks/，/a"])]);
+  expect([store.leases.get(1)?.keyCount, keysOfLease(store.leases.get(2))]).toEqual([2048, ["locks/，/a"]]);
   for (const lease of [1, 2]) store.apply([OpKind.revoke, lease], V2);
   expect(keysOf(store)).toEqual(["locks/，/b"]);
   expect(Buffer.concat(chunksOf(pending)).equals(Buffer.concat(before))).toBe(true);
@@ -64,14 +65,13 @@ test("a rebased backup of cluster version 1 keeps its order until the upgrade", 
   expect(keysOf(copy)).toEqual(["\u{10fe80}", "，", "😀"]);
 });
 
-test("the public views of a store show lease ids as numbers", () => {
+test("the entries of a store show a lease's id as a number, and the lease keeps it exact", () => {
   const store = new KvStore();
   store.apply([OpKind.etcdGrant, 2n ** 60n, 1000, ""], V2);
   store.apply(etcdPut("a", 2n ** 60n), V2);
   const [item] = [...store.entries()];
-  const [row] = store.leases.rows();
-  const [pair] = [...store.leases.all()];
-  expect([item?.lease, row?.[0], pair?.[0], pair?.[1].id]).toEqual([2 ** 60, 2 ** 60, 2 ** 60, 2n ** 60n]);
+  const [lease] = store.leases.each();
+  expect([item?.lease, lease?.id]).toEqual([2 ** 60, 2n ** 60n]);
 });
 
 test("text and bytes convert one to one, and ordinary text is its UTF-8", () => {

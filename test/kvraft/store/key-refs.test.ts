@@ -8,6 +8,7 @@ import { SeededRandom, type Random } from "../../../runtime/index.js";
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 import { stampedStore } from "../../harness/stamped-store.js";
 import { restored } from "../snapshots.js";
+import { keysOfLease } from "../../harness/leases.js";
 
 const KEYS = 1500;
 /** The ids of shared leases begin here. */
@@ -41,7 +42,7 @@ function randomWrite(random: Random, lease: number): WriteOp {
 function expectLeasesToKnowTheirKeys(store: KvStore): void {
   const byItems = [...store.entries()].flatMap(({ key, lease }) => (lease === 0 ? [] : `${lease} ${key}`));
   store.collectAll();
-  const byLeases = store.leases.list().flatMap(({ id, keys }) => [...keys].map((key) => `${id} ${key}`));
+  const byLeases = [...store.leases.each()].flatMap((lease) => keysOfLease(lease).map((key) => `${lease.id} ${key}`));
   expect(byLeases.length).toBeGreaterThan(0);
   expect(byLeases.sort()).toEqual(byItems.sort());
 }

@@ -11,6 +11,7 @@ import { NO_LIMITS } from "../../../service/internal.js";
 import { FIRST_SEEDS, FIXED_SEED } from "../../harness/runner/depth.js";
 import { stamped, stampedStore } from "../../harness/stamped-store.js";
 import { chunksOf, restored } from "../snapshots.js";
+import { keysOfLease, leaseRowsOf } from "../../harness/leases.js";
 
 const keyOf = (i: number): string => `key/${(Math.imul(i, 2654435761) >>> 0).toString(16)}`;
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -148,8 +149,8 @@ describe("snapshots", () => {
     copy.onRules(4);
     store.collectAll();
     const factsOf = (each: KvStore) => ({
-      counts: [each.bytes, each.heapBytes, each.leases.ttlClock.leases, each.leases.ttls.nextEndMs],
-      keys: each.leases.rows().map(([id]) => [...each.leases.get(id)!.keys]),
+      counts: [each.bytes, each.heapBytes, each.leases.ttlClock.leaseCount, each.leases.ttls.nextEndMs],
+      keys: leaseRowsOf(each).map(([id]) => keysOfLease(each.leases.get(id))),
       queue: each.queues.keysOf("locks/5/"),
       digest: digestOf(each),
     });
@@ -192,7 +193,7 @@ describe("snapshots", () => {
         }
         const { items, leases } = fuzzed.view;
         expect([...items.from()].every(({ key, value }) => items.get(key)?.bytes === sizeOf(value))).toBe(true);
-        expect(leases.list().every(({ id }) => leases.get(id)?.id === id)).toBe(true);
+        expect([...leases.each()].every(({ id }) => leases.get(id)?.id === id)).toBe(true);
         expect(digestOf(restored(fuzzed.snapshot()))).toBe(digestOf(fuzzed));
       }
       if (seed === FIXED_SEED) expect(Math.min(refused, runs - refused)).toBeGreaterThan(runs / 10);

@@ -5,9 +5,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "downtime-from-the-last-stamp",
     bug: "keys have no wall-clock deadlines, so the correction of a clock that was behind counts as downtime",
-    edits: [
-      ["kvraft/store/leases/ttl-clock.ts", "if (isVersion4OrLater) this", "if (isVersion4OrLater && wallMs < 0) this"],
-    ],
+    edits: [["kvraft/store/leases/ttl-clock.ts", "if (hasDeadlines) this", "if (hasDeadlines && wallMs < 0) this"]],
     scenario: "fleet",
     sweep: 40,
   },

@@ -32,8 +32,8 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("ttl-counts-from-an-old-checkpoint", "a new leader charges a TTL with time from before its put", 200, [
     LEASE_CLOCK,
-    "for (const epoch of this.#closing) epoch.startMs = reading.clockMs;",
-    "for (const epoch of this.#closing) epoch.startMs = Math.max(0, reading.clockMs - 1000);",
+    "epoch.startMs = this.ms;",
+    "epoch.startMs = Math.max(0, this.ms - 1000);",
   ]),
   expiring("expiry-one-by-one", "a leader proposes an entry for each lease that is due", 100, [
     DEADLINES,

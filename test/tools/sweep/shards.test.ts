@@ -181,7 +181,7 @@ describe("the sharded sweep", () => {
   });
 
   test("finds a lease that ends early at the new owner", async () => {
-    plantInCopy(({ keyspace }) => (keyspace.leases.clockMs += 1000));
+    plantInCopy(({ keyspace }) => (keyspace.leases.leaseClock.ms += 1000));
     await expectViolation("shardLease", "had 1000 ms to live, but g2 ends it after");
   });
 
