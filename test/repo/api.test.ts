@@ -7,8 +7,17 @@ import { resolve } from "node:path";
 import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 
-import { ROOT } from "../harness/documents.js";
-import { aliasChainOf, checker, ENTRY_POINTS, examplesOf, exportsOf, isValue, options } from "./entry-points.js";
+import { readText, ROOT } from "../harness/documents.js";
+import {
+  aliasChainOf,
+  checker,
+  ENTRY_POINTS,
+  examplesOf,
+  exportsOf,
+  isValue,
+  options,
+  program,
+} from "./entry-points.js";
 
 describe("exports", () => {
   test("each import path exports exactly the names in exports.txt", async () => {
@@ -82,6 +91,27 @@ describe("the examples of Clerk", () => {
       expect.stringMatching(/wrong\.example\.ts.*TS2345/),
     ]);
   });
+});
+
+test("an error's code is a union of the real codes, and still a string", () => {
+  const codesIn = (text: string, pattern: RegExp) => Array.from(text.matchAll(pattern), ([, code]) => code!);
+  const thrown = program
+    .getSourceFiles()
+    .filter(({ fileName }) => !/node_modules|\/tools\//.test(fileName))
+    .flatMap(({ text }) => codesIn(text, /(?:errorWithCode|super|new \w+Error)\(\s*"([A-Z_]{3,})"/g));
+  const documented = codesIn(readText("docs/reference/errors.md"), /^\| `([A-Z_]+)`/gm);
+
+  const errorClass = aliasChainOf(exportsOf("index.ts").find(({ name }) => name === "KvraftError")!).at(-1)!;
+  const code = checker.getDeclaredTypeOfSymbol(errorClass).getProperty("code")!;
+  const { types } = checker.getTypeOfSymbol(code) as ts.UnionType;
+  const offered = types.flatMap((type) => (type.isStringLiteral() ? type.value : []));
+  expect(new Set(offered)).toEqual(new Set([...thrown, ...documented]));
+
+  const asString = `import { KvraftError } from "kvraft";
+    const own: string = "MINE";
+    const { code } = new KvraftError(own, "");
+    const uses: [string, boolean, string] = [code, code === "ENOENT", code.toLowerCase()];`;
+  expect(typeErrorsOf([["code", asString]])).toEqual([]);
 });
 
 /** Type-checks each example as a module in which only `clerk` is declared, and returns the errors. */
