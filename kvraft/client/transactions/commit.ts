@@ -25,6 +25,7 @@ export interface Commit {
 export function commitOf(reads: SnapshotReads, writes: readonly Write[]): Commit {
   const ranges = reads.rangeConditions();
   const conditions = [...reads.keyConditions.values(), ...ranges];
+  // A listed range counts as one read.
   checkSize(conditions.length, ranges.length, writes.length);
 
   // The store accepts increments in a transaction, but the type of its command omits them. Hence the cast.

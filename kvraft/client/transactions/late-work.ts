@@ -152,7 +152,7 @@ export class LateWork {
   }
 
   /** Keeps the attempt open until the read has ended. */
-  async trackRead<T>(read: Promise<T>): Promise<T> {
+  async keepOpenFor<T>(read: Promise<T>): Promise<T> {
     this.#pendingReads++;
     try {
       return await read;

@@ -1,4 +1,5 @@
-// Sends the reads and commits of one transaction through the Clerk's client.
+// Sends the reads and commits of one transaction through the Clerk's client. Each read is noted in the transaction's
+// `order`, so that the Clerk's later writes of its key wait for the transaction.
 //
 // The client *holds* a request, and does not send it yet, while an earlier call of the Clerk on the same keys is in
 // flight (service/client/key-order.ts). The `Contender` hears of such waits. Two checks spare the log a commit that is
@@ -103,8 +104,7 @@ export class Requests {
     return result;
   }
 
-  /** Call it before the next attempt. */
-  forgetAttempt(): void {
+  resetForNextAttempt(): void {
     this.#route = undefined;
     this.#staleReads = new StaleReads();
   }

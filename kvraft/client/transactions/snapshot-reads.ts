@@ -12,7 +12,7 @@ import { RangePager } from "./range-pager.js";
 
 type Found = EntryResult | ListResult;
 
-/** Reads at a revision (requests.ts). */
+/** The part of requests.ts that reads. */
 interface Reader {
   readKey(key: string, revision: number): Promise<EntryResult | Compacted>;
   readPage(range: Range, revision: number): Promise<ListResult | Compacted>;
@@ -93,7 +93,8 @@ export class SnapshotReads {
 
 /**
  * Returns the condition that a key is unchanged since it was read. That compares `modified`, which is 0 for an absent
- * key. But at cluster version 1, 0.13.0 shows 0 for a key of data format 1 too, so its version is compared instead.
+ * key, so such a key must still be absent at the commit. A server of 0.13.0 may also show 0 for a very old key, whose
+ * version is then compared instead.
  */
 function unchanged(key: string, row: TimedKeyValue | null): Condition {
   return row?.[KeyValueAt.modified] === 0

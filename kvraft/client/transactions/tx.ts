@@ -91,7 +91,7 @@ export class Tx implements Transaction {
     // The result includes the writes that are buffered now, but not those that are made during the read.
     const written = this.#writes.deciding(key);
 
-    const found = await this.#lateWork.trackRead(this.#reads.readKey(key));
+    const found = await this.#lateWork.keepOpenFor(this.#reads.readKey(key));
     if (written.length === 0) return entryOfResult(found);
 
     const [_revision, row] = found;
@@ -120,7 +120,7 @@ export class Tx implements Transaction {
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
     const storedLimit = limit === NO_LIMIT ? NO_LIMIT : limit + written.length + 1;
     const stored = { span, limit: storedLimit, keysOnly, flags };
-    const rows = await this.#lateWork.trackRead(this.#reads.readRange(stored, isHidden));
+    const rows = await this.#lateWork.keepOpenFor(this.#reads.readRange(stored, isHidden));
 
     let entries = rows.map((row) => entryOf(row));
     if (written.length > 0) {

@@ -1,4 +1,4 @@
-// The two forms in which snapshots store a lease: a *row*, or a packed *record* in a page. No other file knows them.
+// Encodes and decodes the two forms in which snapshots store a lease: a *row*, or a packed *record* in a page.
 
 import type { Int64 } from "../../etcd-commands.js";
 import { MAX_PACKED_KEY, type RecordFormat } from "../tree/records.js";

@@ -36,6 +36,7 @@ export class TtlLeases {
   readonly #clock: TtlClock;
   readonly #lookup: Lookup;
   readonly #keyRefs: KeyRefs | undefined;
+  /** The tree passes a record's TTL and start to the function that weighs it. */
   readonly #records = new PriorityList(LEASE_RECORD, (ttlMs, startMs) => -this.#endOf(ttlMs, startMs));
   /** The rare leases to which a client has attached further keys. */
   readonly #withSeveralKeys = new Map<Int64, Granted>();
