@@ -83,28 +83,26 @@ export class LateWork {
   }
 
   /**
-   * Runs the function, waits for its branches, and closes the attempt. If the function throws, this waits for nothing.
+   * Runs the function, waits for its branches, and closes the attempt. If the function throws, this waits for nothing,
+   * and the caller closes the attempt.
    * @throws InvalidArgumentError after a late write.
    */
   async run<T>(body: () => T | PromiseLike<T>): Promise<T> {
-    try {
-      const result = await this.#call(body);
+    const result = await this.#call(body);
 
+    await untilNoMicrotasks(this.#runtime.clock);
+    // The branches may finish even after a late write. Their errors on a closed attempt would be unhandled.
+    for (let round = 1; this.#pendingReads > 0; round++) {
+      if (round >= MANY_ROUNDS && this.#firstLateKey !== undefined) break;
+      if (round === MANY_ROUNDS) warnOnce(this.#runtime, "endless reads", ENDLESS_READS);
+      await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
       await untilNoMicrotasks(this.#runtime.clock);
-      // The branches may finish even after a late write. Their errors on a closed attempt would be unhandled.
-      for (let round = 1; this.#pendingReads > 0; round++) {
-        if (round >= MANY_ROUNDS && this.#firstLateKey !== undefined) break;
-        if (round === MANY_ROUNDS) warnOnce(this.#runtime, "endless reads", ENDLESS_READS);
-        await new Promise<void>((resolve) => (this.#onReadsEnded = resolve));
-        await untilNoMicrotasks(this.#runtime.clock);
-      }
-
-      this.#cancellation.throwIfCancelled();
-      if (this.#firstLateKey !== undefined) throw lateWriteError(this.#firstLateKey);
-      return result;
-    } finally {
-      this.#isClosed = true;
     }
+
+    this.close();
+    this.#cancellation.throwIfCancelled();
+    if (this.#firstLateKey !== undefined) throw lateWriteError(this.#firstLateKey);
+    return result;
   }
 
   /** Calls the function, and notes its return as early as JavaScript shows it. */
@@ -149,6 +147,10 @@ export class LateWork {
   /** Once the attempt is closed, every use of its `tx` throws. */
   get isClosed(): boolean {
     return this.#isClosed;
+  }
+
+  close(): void {
+    this.#isClosed = true;
   }
 
   /** Keeps the attempt open until the read has ended. */

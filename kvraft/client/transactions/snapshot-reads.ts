@@ -43,11 +43,11 @@ export class SnapshotReads {
     return [...this.#rangeConditions.values()];
   }
 
-  async readKey(key: string): Promise<EntryResult> {
-    const found = await this.#read((revision) => this.#reader.readKey(key, revision));
-    const [_revision, row] = found;
-    this.keyConditions.set(key, unchanged(key, row));
-    return found;
+  readKey(key: string): Promise<EntryResult> {
+    return this.#read(
+      (revision) => this.#reader.readKey(key, revision),
+      ([_revision, row]) => this.keyConditions.set(key, unchanged(key, row)),
+    );
   }
 
   /**
@@ -58,8 +58,10 @@ export class SnapshotReads {
     const pager = new RangePager(range, isHidden);
     while (pager.needsPage) {
       const pageRange = pager.nextPageRange();
-      const page = await this.#read((revision) => this.#reader.readPage(pageRange, revision));
-      pager.add(page);
+      await this.#read(
+        (revision) => this.#reader.readPage(pageRange, revision),
+        (page) => pager.add(page),
+      );
     }
 
     const condition = pager.conditionAt(this.#revision as number);
@@ -67,17 +69,23 @@ export class SnapshotReads {
     return pager.rows;
   }
 
-  async #read<T extends Found>(query: (revision: number) => Promise<T | Compacted>): Promise<T> {
-    const first = this.#unlessCompacted<T>(await query(this.#revision ?? LATEST_REVISION));
-    this.#revision ??= revisionOf(first);
-    if (revisionOf(first) === this.#revision) return first;
+  /** Reads at the attempt's revision, and passes the result to `record`. */
+  async #read<T extends Found>(
+    query: (revision: number) => Promise<T | Compacted>,
+    record: (found: T) => void,
+  ): Promise<T> {
+    let found = this.#unlessCompacted<T>(await query(this.#revision ?? LATEST_REVISION));
+    this.#revision ??= revisionOf(found);
 
-    // This read was sent before another one fixed the revision, and has seen a different one.
-    const second = this.#unlessCompacted<T>(await query(this.#revision));
-    if (revisionOf(second) === this.#revision) return second;
-
+    // This read may have been sent before another one fixed the revision, and have seen a different one.
+    if (revisionOf(found) !== this.#revision) found = this.#unlessCompacted<T>(await query(this.#revision));
     // The empty store has revision 0, which in a query means the latest. Only then can the revisions still differ.
-    throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
+    if (revisionOf(found) !== this.#revision) {
+      throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
+    }
+
+    record(found);
+    return found;
   }
 
   #unlessCompacted<T extends Found>(result: T | Compacted): T {

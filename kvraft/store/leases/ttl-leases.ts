@@ -22,8 +22,8 @@ import { LEASE_RECORD, type LeaseRecord } from "./stored-forms.js";
 import type { TtlClock } from "./ttl-clock.js";
 
 /**
- * Whether a lease belongs in `TtlLeases`, which it does if a record can describe it. A record holds only non-negative
- * integers.
+ * Whether a lease belongs in `TtlLeases`, which it does if a record can describe it. A record has no field for an owner
+ * or for `isDedicated`, and holds only non-negative integers.
  *
  * The answer never changes for one `Granted`, because a renewal replaces that object.
  */

@@ -323,7 +323,7 @@ test("the stamp of an earlier leader moves no clock, and no client may send a st
   const apply = (...op: unknown[]) => store.apply(op as never, { rules: 3, limits: NO_LIMITS });
   apply(OpKind.checkpoint, 5, 0, [], [5, 100, EPOCH_MS]);
   apply(OpKind.put, "k", "", 7, 1000, [4, 9000, EPOCH_MS - 1]);
-  expect(store.leases.ttlClock).toMatchObject({ ms: 100, wallMs: EPOCH_MS, leases: 0 });
+  expect(store.leases.ttlClock).toMatchObject({ ms: 100, wallMs: EPOCH_MS, leaseCount: 0 });
   expect(isWriteOp([OpKind.put, "k", "", 7, 1000, [5, 9000, 1]])).toBe(false);
 });
 

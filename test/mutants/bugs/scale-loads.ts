@@ -27,7 +27,7 @@ const watched = foundIn("watched");
 export const scaleLoadMutants: readonly Mutant[] = [
   expiring("lease-clock-stands-still", "checkpoints do not advance the lease clock, so restarts prolong TTLs", 100, [
     LEASE_CLOCK,
-    "reading.clockMs = Math.max(reading.clockMs, clockMs);",
+    "this.ms = Math.max(this.ms, ms);",
     "",
   ]),
   expiring("ttl-counts-from-an-old-checkpoint", "a new leader charges a TTL with time from before its put", 200, [

@@ -144,3 +144,17 @@ test(
     expect(await branch).toContain("this transaction has ended");
   }),
 );
+
+test(
+  "a branch that is ready to write as the function throws gets no error of its own",
+  story(async ({ clerk }) => {
+    let branch;
+    const cancelled = clerk.transaction((tx) => {
+      tx.put("head", "1");
+      branch = tx.get("head").then((value) => tx.put("tail", value));
+      throw new Error("cancel");
+    });
+    await Promise.all([expect(cancelled).rejects.toThrow("cancel"), expect(branch).resolves.toBeUndefined()]);
+    expect(await clerk.entry("tail")).toBeNull();
+  }),
+);
