@@ -25,7 +25,7 @@ async function measureStorage(root: string, writers: number): Promise<void> {
   const storage = await openStorage({ dir: join(root, `batch-${writers}`) });
   let next = 1;
   await measure(`${writers} at a time`, writers, () => {
-    const write = { ...NO_CHANGE, firstIndex: next++, rows: [makeEntry(1, EntryType.command, DATA)] };
+    const write = { ...NO_CHANGE, firstIndex: next++, entries: [makeEntry(1, EntryType.command, DATA)] };
     return new Promise((resolve, reject) => {
       storage.write(write, (error) => (error === null ? resolve() : reject(error)));
     });

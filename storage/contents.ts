@@ -31,58 +31,58 @@ export const sizeOfRow = (row: Row | Packed): number => ("toRow" in row ? row.si
  */
 export class Contents<T> {
   /** The hard state, such as term and vote. A row is a stored tuple: this one, or a log entry. */
-  head: Row | null = null;
+  hardState: Row | null = null;
   /** The highest index ever written or covered by an installed snapshot. Truncation does not lower it. */
   lastIndex = 0;
   #bytes = 0;
-  readonly #rows: ChunkedArray<T>;
+  readonly #entries: ChunkedArray<T>;
   readonly #keep: (row: Row | Packed) => T;
   readonly #sizeOf: (kept: T) => number;
 
   constructor(keep: (row: Row | Packed) => T, sizeIn: (kept: T) => number, snapshotIndex = 0) {
     this.#keep = keep;
     this.#sizeOf = sizeIn;
-    this.#rows = new ChunkedArray(snapshotIndex);
+    this.#entries = new ChunkedArray(snapshotIndex);
   }
 
   /** The entries from the first index after the snapshot. */
-  get rows(): readonly (T | undefined)[] {
-    return this.#rows.slice(1, Infinity);
+  get entries(): readonly (T | undefined)[] {
+    return this.#entries.slice(1, Infinity);
   }
 
   /** The encoded size of the hard state and the entries. */
   get bytes(): number {
-    return this.#bytes + sizeOf(this.head);
+    return this.#bytes + sizeOf(this.hardState);
   }
 
   /**
    * Applies a write and returns the size of its new entries.
-   * @throws InvariantError if its snapshot is not newer than the current one, or is this server's own (not `isForeign`)
-   * and ahead of the stored entries.
+   * @throws InvariantError if its snapshot is not newer than the current one, or is this server's own (not
+   * `isInstalled`) and ahead of the stored entries.
    */
-  note({ head, snapshot, isForeign, cutFrom, firstIndex, rows }: StorageWrite): number {
-    const { base, last } = this.#rows;
-    if (head !== null) this.head = head;
+  note({ hardState, snapshot, isInstalled, truncateFrom, firstIndex, entries: rows }: StorageWrite): number {
+    const { base, last } = this.#entries;
+    if (hardState !== null) this.hardState = hardState;
     if (snapshot !== null) {
       const { index } = snapshot;
       assert(index > base, () => `snapshot at ${index} would replace the one at ${base}`);
-      assert(isForeign || index <= this.lastIndex, () => `snapshot at ${index} is ahead of the stored rows`);
+      assert(isInstalled || index <= this.lastIndex, () => `snapshot at ${index} is ahead of the stored rows`);
       for (let at = base + 1; at <= Math.min(index, last); at++) this.#forget(at);
-      this.#rows.drop(index);
+      this.#entries.drop(index);
       this.lastIndex = Math.max(this.lastIndex, index);
     }
-    if (cutFrom > 0) {
-      for (let at = cutFrom; at <= last; at++) this.#forget(at);
-      this.#rows.cut(cutFrom);
+    if (truncateFrom > 0) {
+      for (let at = truncateFrom; at <= last; at++) this.#forget(at);
+      this.#entries.cut(truncateFrom);
     }
     let added = 0;
     let at = firstIndex;
     for (const row of rows) {
       // Replay also encounters entries that the snapshot already covers. Skip them.
-      if (row !== undefined && at > this.#rows.base) {
+      if (row !== undefined && at > this.#entries.base) {
         if (at <= last) this.#forget(at);
         const kept = this.#keep(row);
-        this.#rows.set(at, kept);
+        this.#entries.set(at, kept);
         added += this.#sizeOf(kept);
       }
       at++;
@@ -93,7 +93,7 @@ export class Contents<T> {
   }
 
   #forget(index: number): void {
-    const row = this.#rows.at(index);
+    const row = this.#entries.at(index);
     if (row !== undefined) this.#bytes -= this.#sizeOf(row);
   }
 }

@@ -25,8 +25,10 @@ export class Persister implements Storage {
 
   /** Returns the size that term, vote and log would have as MessagePack records. The snapshot is not counted. */
   raftStateSize(): number {
-    const { bytes, head } = this.#contents;
-    return this.#saved === null ? bytes : bytes - sizeOf(head) + sizeOf([]) + sizeOfBytes({ length: this.#saved.size });
+    const { bytes, hardState } = this.#contents;
+    return this.#saved === null
+      ? bytes
+      : bytes - sizeOf(hardState) + sizeOf([]) + sizeOfBytes({ length: this.#saved.size });
   }
 
   snapshotSize(): number {
@@ -45,15 +47,15 @@ export class Persister implements Storage {
   save(state: unknown, snapshot?: Uint8Array): void {
     // `save` is given no log index, and `#contents` accepts only a snapshot with a higher one, so this counts up.
     const index = (this.#snapshot?.index ?? 0) + 1;
-    const stored = snapshot ? { index, about: [], data: new SnapshotBlob([snapshot.slice()]) } : null;
+    const stored = snapshot ? { index, metadata: [], data: new SnapshotBlob([snapshot.slice()]) } : null;
     this.#saved = new SavedState(state, this.#saved);
-    this.write({ ...NO_CHANGE, snapshot: stored, isForeign: true }, () => {});
+    this.write({ ...NO_CHANGE, snapshot: stored, isInstalled: true }, () => {});
   }
 
   /** Returns a copy of the state last passed to `save`, or null if nothing was saved. */
   readState(): unknown {
-    const head = this.#head();
-    return head && decode(head[0] as Uint8Array);
+    const hardState = this.#hardState();
+    return hardState && decode(hardState[0] as Uint8Array);
   }
 
   /** An independent persister with the same content. */
@@ -64,8 +66,12 @@ export class Persister implements Storage {
   }
 
   load(): StoredState {
-    const { rows } = this.#contents;
-    return { head: this.#head(), snapshot: this.#snapshot, rows: rows.map((row) => row && fieldsOf(row)) };
+    const { entries } = this.#contents;
+    return {
+      hardState: this.#hardState(),
+      snapshot: this.#snapshot,
+      entries: entries.map((row) => row && fieldsOf(row)),
+    };
   }
 
   stateSize(): number {
@@ -74,12 +80,12 @@ export class Persister implements Storage {
 
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     this.#contents.note(write);
-    if (write.head !== null) this.#saved = null;
+    if (write.hardState !== null) this.#saved = null;
     this.#snapshot = write.snapshot ?? this.#snapshot;
     done(null);
   }
 
-  #head(): Row | null {
-    return this.#saved === null ? this.#contents.head : [this.#saved.encoded()];
+  #hardState(): Row | null {
+    return this.#saved === null ? this.#contents.hardState : [this.#saved.encoded()];
   }
 }

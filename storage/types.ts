@@ -1,10 +1,5 @@
 // The interface between a consensus engine (Raft or Paxos) and its stable storage, in memory (persister.ts) or on disk
 // (storage.ts).
-//
-//   head      the hard state, such as term and vote
-//   row       a stored tuple, usually a log entry
-//   cut       a truncation of the log's end
-//   foreign   said of a snapshot that is not built from the stored entries, usually because another server sent it
 
 import { Internal, type SnapshotBlob } from "../runtime/index.js";
 
@@ -32,28 +27,28 @@ export const fieldsOf = (row: Row | Packed): Row => ("toRow" in row ? row.toRow(
 export interface StoredSnapshot {
   readonly index: number;
   /** The metadata about the snapshot, such as its last term, which the engine needs before it reads the data. */
-  readonly about: Row;
+  readonly metadata: Row;
   readonly data: SnapshotBlob;
 }
 
 /** The state that a server loads from its storage at startup. */
 export interface StoredState {
   /** The hard state, such as term and vote, or null if none was ever written. */
-  readonly head: Row | null;
+  readonly hardState: Row | null;
   readonly snapshot: StoredSnapshot | null;
   /** The entries from the first index after the snapshot. A hole is undefined. */
-  readonly rows: readonly (Row | undefined)[];
+  readonly entries: readonly (Row | undefined)[];
 }
 
-export const EMPTY: StoredState = { head: null, snapshot: null, rows: [] };
+export const EMPTY: StoredState = { hardState: null, snapshot: null, entries: [] };
 
 /**
  * One incremental change. A crash may leave a prefix of a large one: the hard state and the truncation, then the first
- * entries. A write that installs a snapshot (`isForeign`) is atomic.
+ * entries. A write that installs a snapshot (`isInstalled`) is atomic.
  */
 export interface StorageWrite {
   /** The new hard state, or null to keep the current one. */
-  readonly head: Row | null;
+  readonly hardState: Row | null;
   /** The new snapshot, or null to keep the current one. Entries up to its index are discarded. */
   readonly snapshot: StoredSnapshot | null;
   /**
@@ -63,33 +58,33 @@ export interface StorageWrite {
    * A local snapshot may be lost in a crash, which loses no data. It may also reach the disk before earlier writes that
    * change no entry that it covers. The writes still complete in order.
    */
-  readonly isForeign: boolean;
+  readonly isInstalled: boolean;
   /** If not 0, the entries from this index on are truncated. */
-  readonly cutFrom: number;
+  readonly truncateFrom: number;
   /**
-   * The index of `rows[0]`. Each row replaces the entry at its index; undefined leaves it unchanged. The log may have
-   * holes, because a Paxos acceptor can vote for indices in any order.
+   * The index of `entries[0]`. Each row replaces the entry at its index; undefined leaves it unchanged. The log may
+   * have holes, because a Paxos acceptor can vote for indices in any order.
    */
   readonly firstIndex: number;
-  readonly rows: readonly (Row | Packed | undefined)[];
+  readonly entries: readonly (Row | Packed | undefined)[];
 }
 
 /** An empty write, to be spread into an object with the fields that change. */
 export const NO_CHANGE: StorageWrite = {
-  head: null,
+  hardState: null,
   snapshot: null,
-  isForeign: false,
-  cutFrom: 0,
+  isInstalled: false,
+  truncateFrom: 0,
   firstIndex: 0,
-  rows: [],
+  entries: [],
 };
 
 /**
- * Returns one write that recreates the whole stored state in an empty storage. The write is `isForeign`, because that
+ * Returns one write that recreates the whole stored state in an empty storage. The write is `isInstalled`, because that
  * storage does not hold the entries that the snapshot covers.
  */
-export function wholeOf({ head, snapshot, rows }: StoredState): StorageWrite {
-  return { ...NO_CHANGE, head, snapshot, isForeign: true, firstIndex: (snapshot?.index ?? 0) + 1, rows };
+export function wholeOf({ hardState, snapshot, entries }: StoredState): StorageWrite {
+  return { ...NO_CHANGE, hardState, snapshot, isInstalled: true, firstIndex: (snapshot?.index ?? 0) + 1, entries };
 }
 
 /** A server's stable storage. Writes are incremental, and are applied and completed in the order of the calls. */
@@ -130,7 +125,7 @@ export interface PagingOptions {
    */
   readonly isPageable: (row: Row) => boolean;
   /** Returns the index from which `load` must return whole rows, given the hard state. */
-  readonly residentFrom: (head: Row | null) => number;
+  readonly residentFrom: (hardState: Row | null) => number;
 }
 
 /** @internal */

@@ -81,8 +81,8 @@ const logOf = (nodes: Nodes, id: number): string => join(nodes.dataOf(id), "kv")
  */
 async function appendEntries(dir: string, entries: number): Promise<number> {
   await using storage = await openStorage({ dir });
-  const { head, rows } = storage.load();
-  const term = head?.[0] ?? 0;
+  const { hardState, entries: rows } = storage.load();
+  const term = hardState?.[0] ?? 0;
   const last = rows.length;
   // The new entries set the version of the service's rules, open a session whose id is that entry's index, and then put
   // keys.
@@ -98,7 +98,7 @@ async function appendEntries(dir: string, entries: number): Promise<number> {
       batch.push([term, 0, encode(entryAt(index))]);
     }
     await new Promise<void>((resolve, reject) => {
-      storage.write({ ...NO_CHANGE, firstIndex: from, rows: batch }, (error) =>
+      storage.write({ ...NO_CHANGE, firstIndex: from, entries: batch }, (error) =>
         error === null ? resolve() : reject(error),
       );
     });

@@ -15,6 +15,6 @@ export type { Protocol } from "./protocol.js";
 export { ServerCore } from "./server-core.js";
 export { Window, type InflightRequest } from "./window.js";
 export { chunkAt, IncomingSnapshot, snapshotSenders, type Chunk } from "./snapshots.js";
-export { HeadAt, ServerState } from "./server-state.js";
+export { HardStateAt, ServerState } from "./server-state.js";
 export * from "./types.js";
 export { awaitsLargeRequest } from "./retransmission.js";

@@ -8,8 +8,9 @@ import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js
 // "row", `[term, type, data]`.
 
 /**
- * The metadata of a stored snapshot, which storage calls `about`. Release 0.1 stored only the term. The last two values
- * are present once the members have changed: the whole member list, with learners and addresses, and its log index.
+ * The metadata of a stored snapshot, which storage calls `metadata`. Release 0.1 stored only the term. The last two
+ * values are present once the members have changed: the whole member list, with learners and addresses, and its log
+ * index.
  */
 type SnapshotMetadata = [term: number, voterIds?: readonly number[], packedList?: unknown, listIndex?: number];
 
@@ -33,16 +34,16 @@ export function entryOf(row: Row | Packed | undefined): Entry {
 /** Returns the stored form of a snapshot. */
 export function toStoredSnapshot(snapshot: Snapshot): StoredSnapshot {
   const { index, term, data, members, memberList, membersIndex = index } = snapshot;
-  if (memberList === undefined) return { index, about: [term, members], data };
-  return { index, about: [term, members, packMembers(memberList), membersIndex], data };
+  if (memberList === undefined) return { index, metadata: [term, members], data };
+  return { index, metadata: [term, members, packMembers(memberList), membersIndex], data };
 }
 
 /**
  * Decodes a stored snapshot. Release 0.1 did not record the voters, so such a snapshot gets `firstMembers`: the ids of
  * the cluster's initial configuration.
  */
-export function snapshotOf({ index, about, data }: StoredSnapshot, firstMembers: readonly number[] = []): Snapshot {
-  const [term, members = firstMembers, packedList, membersIndex] = about as SnapshotMetadata;
+export function snapshotOf({ index, metadata, data }: StoredSnapshot, firstMembers: readonly number[] = []): Snapshot {
+  const [term, members = firstMembers, packedList, membersIndex] = metadata as SnapshotMetadata;
   return {
     index,
     term,

@@ -124,7 +124,7 @@ export type ReplicaEvent<Q extends RequestMessage, A extends Message> =
 // ---- effects out ----------------------------------------------------------------------------------------------------
 
 /**
- * A write to stable storage. `head` holds term and vote together, so that they persist atomically. `rows` are entries.
+ * A write to stable storage. `hardState` holds term and vote together, so that they persist atomically.
  */
 export interface PersistEffect extends StorageWrite {
   readonly type: "persist";

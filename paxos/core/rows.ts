@@ -14,7 +14,7 @@ export function rowsOf(votes: readonly InstanceVote[]): readonly (Row | undefine
 }
 
 /** Converts stored rows to votes. @throws InvariantError if another engine wrote the rows. */
-export function votesIn(firstIndex: number, rows: StorageWrite["rows"]): InstanceVote[] {
+export function votesIn(firstIndex: number, rows: StorageWrite["entries"]): InstanceVote[] {
   const votes: InstanceVote[] = [];
   for (const [i, row] of rows.entries()) {
     if (row === undefined) continue;

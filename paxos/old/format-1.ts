@@ -14,14 +14,14 @@ import { ballotOf, proposerOf } from "../core/index.js";
  * A ballot in that format is n * servers + the proposer's index in `ids`, the ascending server ids. All ballots are
  * renumbered in the same order, because an old number could equal a new one of another proposer.
  */
-export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonly number[]): StoredState {
+export function upgradeVotes({ hardState, snapshot, entries }: StoredState, ids: readonly number[]): StoredState {
   const renew = (old: number): number =>
     old === 0 ? 0 : ballotOf(Math.floor(old / ids.length), ids[old % ids.length] as number);
   const votes = new Map<number, Row>();
   let chosen = 0;
   let lastIndex = 0;
   let lastTerm = 0;
-  for (const row of rows as readonly Row[]) {
+  for (const row of entries as readonly Row[]) {
     const [, , record] = row;
     const { buffer, byteOffset, length } = record as Uint8Array;
     const data = Buffer.from(buffer, byteOffset, length);
@@ -41,11 +41,11 @@ export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonl
   assert(snapshot === null || lastIndex > 0, "no mark says which instance the stored snapshot reaches");
   const kept: Row[] = [];
   for (const [instance, vote] of votes) if (instance > lastIndex) kept[instance - lastIndex - 1] = vote;
-  const promised = renew((head?.[0] as number | undefined) ?? 0);
+  const promised = renew((hardState?.[0] as number | undefined) ?? 0);
   return {
-    head: [promised, promised === 0 ? null : proposerOf(promised), Math.max(chosen, lastIndex)],
-    snapshot: snapshot && { ...snapshot, index: lastIndex, about: [lastTerm] },
-    rows: kept,
+    hardState: [promised, promised === 0 ? null : proposerOf(promised), Math.max(chosen, lastIndex)],
+    snapshot: snapshot && { ...snapshot, index: lastIndex, metadata: [lastTerm] },
+    entries: kept,
   };
 }
 

@@ -78,10 +78,10 @@ export class AcceptorStore {
   constructor(storage: Storage, minJournalBytes: number) {
     this.#storage = storage;
     this.#minJournalBytes = minJournalBytes;
-    const { snapshot, rows } = storage.load();
+    const { snapshot, entries } = storage.load();
     if (snapshot) this.#restore(concatBytes(snapshot.data.parts));
-    for (const row of rows) this.#replay(decodeRow(row as Row));
-    this.#index = (snapshot?.index ?? 0) + rows.length;
+    for (const row of entries) this.#replay(decodeRow(row as Row));
+    this.#index = (snapshot?.index ?? 0) + entries.length;
   }
 
   async prepare(register: Register, ballot: Ballot): Promise<PrepareReply> {
@@ -195,15 +195,15 @@ export class AcceptorStore {
   // ---- storage ------------------------------------------------------------------------------------------------------
 
   #appendToJournal(record: JournalRecord): void {
-    this.#startWrite({ ...NO_CHANGE, firstIndex: ++this.#index, rows: [encodeRow(record)] });
+    this.#startWrite({ ...NO_CHANGE, firstIndex: ++this.#index, entries: [encodeRow(record)] });
     if (this.#storage.stateSize() > Math.max(this.#minJournalBytes, 2 * this.#snapshotBytes)) this.#snapshot();
   }
 
   #snapshot(): void {
     const data = encodeSnapshot(this.#storedKeys());
     this.#snapshotBytes = data.length;
-    // `about` is the snapshot's metadata, of which an acceptor needs none.
-    this.#startWrite({ ...NO_CHANGE, snapshot: { index: this.#index, about: [], data: new SnapshotBlob([data]) } });
+    // `metadata` is the snapshot's metadata, of which an acceptor needs none.
+    this.#startWrite({ ...NO_CHANGE, snapshot: { index: this.#index, metadata: [], data: new SnapshotBlob([data]) } });
   }
 
   #storedKeys(): StoredKey[] {

@@ -10,11 +10,11 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
   campaignIsTransfer = false;
 
   constructor(options: CoreOptions) {
-    const { rows } = options.stored;
+    const { entries } = options.stored;
     // The base class decodes the stored snapshot, and then asks for the log that follows it. Storage returns the log's
     // entries as plain "rows", which `entryOf` decodes.
     const makeLog = (snapshot: Snapshot | null): RaftLog =>
-      new RaftLog(snapshot?.index, snapshot?.term, rows.map(entryOf));
+      new RaftLog(snapshot?.index, snapshot?.term, entries.map(entryOf));
     super(options, makeLog);
     assert(this.log.lastTerm <= this.term, () => `stored term ${this.term} is behind the log's ${this.log.lastTerm}`);
   }

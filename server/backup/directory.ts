@@ -178,7 +178,7 @@ async function* partsOf(
       for (const { name, snapshot, entries, files } of cluster.groups) {
         const index = snapshot?.index ?? 0;
         // The first field of a snapshot's metadata is its term or ballot.
-        const term = (snapshot?.about[0] as number | undefined) ?? 0;
+        const term = (snapshot?.metadata[0] as number | undefined) ?? 0;
         const group = { name, kind: kinds.get(name) as GroupKind, index, term };
 
         let nextIndex = index + 1;
@@ -225,7 +225,7 @@ async function withData(
   files?: OpenedState,
 ): Promise<readonly BackupEntry[]> {
   if (files === undefined || !entries.some(([, , data]) => data instanceof PagedBytes)) return entries;
-  return entriesOf({ rows: await files.read(first, first + entries.length - 1) });
+  return entriesOf({ entries: await files.read(first, first + entries.length - 1) });
 }
 
 interface StoredCluster {
@@ -356,9 +356,9 @@ function upgraderOf(engine: EngineName, { nodes }: NodeFile): (old: StoredState)
   return (old) => engines[engine].upgrade(old, nodes ?? []);
 }
 
-/** Tells the engine from the stored hard state (`head`), which has three fields only in Paxos. */
-function isOfPaxos({ head }: StoredState): boolean {
-  return head?.length === 3;
+/** Tells the engine from the stored hard state (`hardState`), which has three fields only in Paxos. */
+function isOfPaxos({ hardState }: StoredState): boolean {
+  return hardState?.length === 3;
 }
 
 function salvageAdvice(directory: string, kinds: ReadonlyMap<string, GroupKind>): string {
@@ -372,16 +372,16 @@ function salvageAdvice(directory: string, kinds: ReadonlyMap<string, GroupKind>)
  * record that truncated it may be the one that was lost.
  */
 function withoutStale(state: StoredState): StoredState {
-  const term = Number(state.snapshot?.about[0] ?? 0);
-  const stale = state.rows.findIndex((row) => Number(row?.[0]) < term);
-  return stale < 0 ? state : { ...state, rows: state.rows.slice(0, stale) };
+  const term = Number(state.snapshot?.metadata[0] ?? 0);
+  const stale = state.entries.findIndex((row) => Number(row?.[0]) < term);
+  return stale < 0 ? state : { ...state, entries: state.entries.slice(0, stale) };
 }
 
 /**
  * Returns the log up to its first hole. Only Paxos has holes, and an entry after a hole may depend on the missing
  * entry.
  */
-function entriesOf({ rows }: Pick<StoredState, "rows">): BackupEntry[] {
+function entriesOf({ entries: rows }: Pick<StoredState, "entries">): BackupEntry[] {
   const hole = rows.findIndex((row) => row === undefined);
   // Paxos stores the ballot of the vote before the entry's three fields.
   return (hole < 0 ? rows : rows.slice(0, hole)).map((row) => (row as Row).slice(-3) as unknown as BackupEntry);

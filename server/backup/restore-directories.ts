@@ -274,26 +274,26 @@ async function writeGroup(
     storage.load();
     const term = entries.at(-1)?.[0] ?? group.term;
     // The hard state: the term or promised ballot, and no vote.
-    const head: Row = [term, null];
+    const hardState: Row = [term, null];
     if (index > 0) {
       // `take` streams the snapshot into a file. It is optional in the type, but a storage on a disk has it.
       const data = await (storage as Required<typeof storage>).take(index, pieces());
       // This write commits the file, in the way that a follower installs a leader's snapshot.
       await write({
-        head,
-        // `about` is the snapshot's metadata: its term and the members.
-        snapshot: { index, about: [group.term, ids], data },
+        hardState,
+        // `metadata` is the snapshot's metadata: its term and the members.
+        snapshot: { index, metadata: [group.term, ids], data },
         // No stored entries cover the snapshot, so the write must not complete before the snapshot is durable.
-        isForeign: true,
+        isInstalled: true,
         // The log is empty from this index on.
-        cutFrom: index + 1,
+        truncateFrom: index + 1,
       });
     }
 
     // All nodes get the same entries, so their first leader commits them. For Paxos each is a vote in the promised
     // ballot.
     const rows = entries.map((entry): Row => (engine === "paxos" ? [term, ...entry] : entry));
-    if (rows.length > 0) await write({ head, firstIndex: index + 1, rows });
+    if (rows.length > 0) await write({ hardState, firstIndex: index + 1, entries: rows });
   } finally {
     await storage.close();
   }

@@ -81,7 +81,7 @@ interface Batch {
 }
 
 /** A row is a stored log entry. It is undefined at an index that a write leaves unchanged. */
-function hasCommand(row: StorageWrite["rows"][0]): boolean {
+function hasCommand(row: StorageWrite["entries"][0]): boolean {
   if (row === undefined) return false;
   const command = fieldsOf(row).at(-1) as Uint8Array;
   return command.length > 0;
@@ -146,11 +146,11 @@ export class GroupWatch implements GroupWatcher {
    * Starts timing the commands in a storage write. Trailing entries without a command are left out, because they never
    * reach the state machine.
    */
-  #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
+  #trackWrite({ firstIndex, entries }: StorageWrite, startedAt: number): void {
     // A `firstIndex` of 0 means that the write has no entries.
     if (firstIndex === 0) return;
 
-    const lastCommandAt = rows.findLastIndex(hasCommand);
+    const lastCommandAt = entries.findLastIndex(hasCommand);
 
     // A write at an index that was written before overwrites the log's tail. Stop timing the batches that reach there.
     while ((this.#batches.at(-1)?.lastIndex ?? 0) >= firstIndex) this.#batches.pop();

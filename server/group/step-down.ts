@@ -138,9 +138,9 @@ export class Resignation {
    * Counts the bytes of a write until it is durable. Returns the callback that the storage must call in place of
    * `done`.
    */
-  track<E>({ rows }: StorageWrite, done: (error: E) => void): (error: E) => void {
+  track<E>({ entries }: StorageWrite, done: (error: E) => void): (error: E) => void {
     let bytes = 0;
-    for (const row of rows) if (row !== undefined) bytes += sizeOfRow(row);
+    for (const row of entries) if (row !== undefined) bytes += sizeOfRow(row);
     this.#undurableBytes += bytes;
     // Handle the disk backlog in a microtask, because the engine is the caller here and is not reentrant.
     if (this.#undurableBytes > MAX_UNDURABLE_BYTES) void MICROTASK.then(() => this.#onBacklog());

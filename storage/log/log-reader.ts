@@ -35,7 +35,7 @@ export interface Extent {
 interface Loaded {
   readonly extent: Extent;
   readonly end: number;
-  readonly rows: ReadonlyMap<number, Row>;
+  readonly entries: ReadonlyMap<number, Row>;
 }
 
 export class LogReader {
@@ -60,12 +60,12 @@ export class LogReader {
   note(appended: Extent, writes: readonly StorageWrite[]): void {
     const extent = this.#mergeIntoNewest(appended);
 
-    // A snapshot from another server (`isForeign`) replaces the entries that it covers.
-    for (const { snapshot, isForeign } of writes) {
-      if (isForeign && snapshot !== null) this.forget(snapshot.index);
+    // A snapshot from another server (`isInstalled`) replaces the entries that it covers.
+    for (const { snapshot, isInstalled } of writes) {
+      if (isInstalled && snapshot !== null) this.forget(snapshot.index);
     }
 
-    for (const { firstIndex, rows } of writes) {
+    for (const { firstIndex, entries: rows } of writes) {
       // Skip the entries up to `base`, which have been compacted.
       for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++) {
         if (rows[i] !== undefined) this.#extents.set(firstIndex + i, extent);
@@ -112,9 +112,9 @@ export class LogReader {
       if (loaded?.extent !== extent || loaded.end !== extent.end) {
         const { end } = extent;
         const cached = this.#cache.find((each) => each.extent === extent && each.end === end);
-        loaded = cached ?? { extent, end, rows: await this.#load(extent, index) };
+        loaded = cached ?? { extent, end, entries: await this.#load(extent, index) };
       }
-      rows.push(loaded.rows.get(index));
+      rows.push(loaded.entries.get(index));
     }
     if (loaded !== undefined) this.#remember(loaded);
     return rows;
@@ -157,7 +157,7 @@ export class LogReader {
       if (typeof frame === "string") throw new CorruptLogError(path, start + at, frame);
       // A revocation decodes to null, and has no entries.
       const changes = decodeRecord(frame.payload)?.changes ?? [];
-      for (const { firstIndex, rows } of changes) {
+      for (const { firstIndex, entries: rows } of changes) {
         for (const [i, row] of rows.entries()) found.set(firstIndex + i, row as Row);
       }
       at = frame.end;

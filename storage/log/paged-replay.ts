@@ -13,7 +13,7 @@ export class PagedReplay {
   readonly reader: LogReader;
   readonly #options: PagingOptions;
   #bytes = 0;
-  #rows = 0;
+  #entries = 0;
 
   constructor(options: PagingOptions, reader: LogReader) {
     this.#options = options;
@@ -22,7 +22,7 @@ export class PagedReplay {
 
   /** Returns what to keep of a row, which no longer refers to the bytes of its segment. */
   keep(row: Row): Row {
-    if (++this.#rows % RECORDS_PER_HEAP_CHECK === 0) this.#options.checkHeap?.();
+    if (++this.#entries % RECORDS_PER_HEAP_CHECK === 0) this.#options.checkHeap?.();
     this.#bytes += sizeOf(row);
     const isPaged = this.#bytes > this.#options.memoryBytes && this.#options.isPageable(row);
     return isPaged
@@ -31,18 +31,18 @@ export class PagedReplay {
   }
 
   /**
-   * Reads back the payloads that the engine needs in memory. `residentFrom` finds them from the hard state (`head`),
-   * whose final value is known only after the replay.
+   * Reads back the payloads that the engine needs in memory. `residentFrom` finds them from the hard state
+   * (`hardState`), whose final value is known only after the replay.
    */
   async finish(state: StoredState): Promise<StoredState> {
     const first = (state.snapshot?.index ?? 0) + 1;
-    const rows = [...state.rows];
-    for (let i = Math.max(0, this.#options.residentFrom(state.head) - first); i < rows.length; i++) {
-      if (!(rows[i]?.at(-1) instanceof PagedBytes)) continue;
+    const entries = [...state.entries];
+    for (let i = Math.max(0, this.#options.residentFrom(state.hardState) - first); i < entries.length; i++) {
+      if (!(entries[i]?.at(-1) instanceof PagedBytes)) continue;
       const [row] = await this.reader.read(first + i, first + i);
-      rows[i] = detached(row as Row);
+      entries[i] = detached(row as Row);
     }
-    return { ...state, rows };
+    return { ...state, entries };
   }
 }
 

@@ -5,7 +5,7 @@
 //   change        [hard state, truncate from, first index, entries]        a write without its snapshot
 //
 // `needs` is the index of a snapshot that is being installed, or 0; see replay.ts. As everywhere in the storage
-// (../types.ts), the hard state is called `head`, and the entries `rows`.
+// (../types.ts), the hard state is called `hardState`, and the entries `rows`.
 
 import { decodePooled, encode, isCount } from "../../runtime/index.js";
 import { sizeOfRow } from "../contents.js";
@@ -14,7 +14,7 @@ import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "../types.js";
 /** The hard state and highest index at some point of the log. */
 export interface LogEnd {
   /** The hard state, such as term and vote. */
-  readonly head: Row | null;
+  readonly hardState: Row | null;
   /** The highest index ever written or covered by an installed snapshot. */
   readonly lastIndex: number;
 }
@@ -43,8 +43,8 @@ const NEEDS_NO_SNAPSHOT = 0;
 /** No entry has this index, so no entry continues a run that expects it. */
 const NO_RUN = -1;
 
-export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =>
-  encode([lastIndex, previousEnd, head], "record");
+export const encodeBase = ({ lastIndex, previousEnd, hardState }: Base): Uint8Array =>
+  encode([lastIndex, previousEnd, hardState], "record");
 
 export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
 
@@ -79,10 +79,10 @@ export function* encodeWrites(
   let run: Row[] = [];
   let nextIndex = NO_RUN;
 
-  for (const { head, cutFrom, firstIndex, rows } of writes) {
-    // `cutFrom` is the index from which the write truncates the log, or 0 if it does not.
-    if (head !== null || cutFrom > 0) {
-      run = addChange(record, head, cutFrom, firstIndex);
+  for (const { hardState, truncateFrom, firstIndex, entries: rows } of writes) {
+    // `truncateFrom` is the index from which the write truncates the log, or 0 if it does not.
+    if (hardState !== null || truncateFrom > 0) {
+      run = addChange(record, hardState, truncateFrom, firstIndex);
       nextIndex = firstIndex;
     }
 
@@ -111,16 +111,16 @@ export function* encodeWrites(
 }
 
 /** Adds a change to a record, and returns the change's empty array of entries. */
-function addChange(record: unknown[], head: Row | null, cutFrom: number, firstIndex: number): Row[] {
+function addChange(record: unknown[], hardState: Row | null, truncateFrom: number, firstIndex: number): Row[] {
   const entries: Row[] = [];
-  record.push([head, cutFrom, firstIndex, entries]);
+  record.push([hardState, truncateFrom, firstIndex, entries]);
   return entries;
 }
 
 /** Decodes the first record of a segment. @throws Error if the payload is not a base record. */
 export function decodeBase(payload: Uint8Array): Base {
-  const [lastIndex, previousEnd, head] = listIn(decodePooled(payload));
-  if (isCount(lastIndex) && isCount(previousEnd) && isHead(head)) return { lastIndex, previousEnd, head };
+  const [lastIndex, previousEnd, hardState] = listIn(decodePooled(payload));
+  if (isCount(lastIndex) && isCount(previousEnd) && isHead(hardState)) return { lastIndex, previousEnd, hardState };
   throw new Error("the record is not a segment's base record");
 }
 
@@ -135,9 +135,9 @@ export function decodeRecord(payload: Uint8Array): LogRecord | null {
 }
 
 function parseChange(change: unknown): StorageWrite {
-  const [head, cutFrom, firstIndex, rows] = listIn(change);
-  if (isHead(head) && isCount(cutFrom) && isCount(firstIndex) && isArray(rows) && rows.every(isArray)) {
-    return { ...NO_CHANGE, head, cutFrom, firstIndex, rows };
+  const [hardState, truncateFrom, firstIndex, rows] = listIn(change);
+  if (isHead(hardState) && isCount(truncateFrom) && isCount(firstIndex) && isArray(rows) && rows.every(isArray)) {
+    return { ...NO_CHANGE, hardState, truncateFrom, firstIndex, entries: rows };
   }
   throw new Error("the record holds a change of an unknown shape");
 }

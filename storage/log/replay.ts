@@ -139,10 +139,10 @@ export class Replay {
   add(segment: ScannedSegment): number {
     const { file, frames, sequence, salt } = segment;
     const [first, ...records] = frames as [ScannedFrame, ...ScannedFrame[]];
-    const { head, lastIndex, previousEnd } = parseFrame(file, first.offset, () => decodeBase(first.payload));
+    const { hardState, lastIndex, previousEnd } = parseFrame(file, first.offset, () => decodeBase(first.payload));
     if (this.#previous === null) {
       this.#requireSnapshot(lastIndex, file, first.offset);
-      this.contents.head = head;
+      this.contents.hardState = hardState;
       this.contents.lastIndex = lastIndex;
     } else if (this.#previous.end !== previousEnd) {
       const { file: before, end, tail } = this.#previous;

@@ -62,7 +62,7 @@ export class Wal {
     this.#tools = tools;
     this.segments = log.segments;
     this.reader = log.reader;
-    this.#end = { head: log.head, lastIndex: log.lastIndex };
+    this.#end = { hardState: log.hardState, lastIndex: log.lastIndex };
     this.#file = file;
   }
 
@@ -78,7 +78,7 @@ export class Wal {
   /** Where the log ends if it is closed now. */
   get closedEnd(): ClosedEnd {
     const { sequence, bytes } = this.active;
-    const hardState = this.#end.head;
+    const hardState = this.#end.hardState;
     const term = hardState === null ? null : termIn(hardState);
     return { segment: sequence, bytes, term: term ?? 0 };
   }
@@ -129,14 +129,14 @@ export class Wal {
 
   /** Advances the hard state and highest index past writes that have become durable. */
   advanceEnd(writes: readonly StorageWrite[]): void {
-    let { head, lastIndex } = this.#end;
+    let { hardState, lastIndex } = this.#end;
     for (const write of writes) {
-      head = write.head ?? head;
-      // A snapshot from another server (`isForeign`) may reach beyond the stored entries.
-      const installedIndex = write.isForeign && write.snapshot !== null ? write.snapshot.index : 0;
-      lastIndex = Math.max(lastIndex, installedIndex, write.firstIndex + write.rows.length - 1);
+      hardState = write.hardState ?? hardState;
+      // A snapshot from another server (`isInstalled`) may reach beyond the stored entries.
+      const installedIndex = write.isInstalled && write.snapshot !== null ? write.snapshot.index : 0;
+      lastIndex = Math.max(lastIndex, installedIndex, write.firstIndex + write.entries.length - 1);
     }
-    this.#end = { head, lastIndex };
+    this.#end = { hardState, lastIndex };
   }
 
   /** Starts a new segment. @throws The same errors as `append`. */

@@ -2,7 +2,7 @@
 // rearrange the queue around a snapshot if the disk is full or slow.
 //
 // An installation is a write with a snapshot that covers entries which the log on disk does not hold, as after Raft's
-// InstallSnapshot. It is marked `isForeign`, and completes only once the snapshot itself is durable.
+// InstallSnapshot. It is marked `isInstalled`, and completes only once the snapshot itself is durable.
 
 import { chunkOf, joinIncoming, type IncomingChunk } from "../paging.js";
 import { NO_CHANGE, type StorageWrite } from "../types.js";
@@ -20,7 +20,7 @@ export interface PendingWrite {
 export const hasSnapshot = (writes: readonly PendingWrite[]): boolean =>
   writes.some(({ write }) => write.snapshot !== null);
 
-const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
+const isInstallation = ({ write }: PendingWrite): boolean => write.isInstalled && write.snapshot !== null;
 
 /** Whether there are at least two installations, which is so if the first is not also the last. */
 export const hasTwoInstallations = (writes: readonly PendingWrite[]): boolean =>
@@ -57,7 +57,7 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
 }
 
 /**
- * Moves the last snapshot, if it is this server's own (not `isForeign`), ahead of the entries that it does not cover.
+ * Moves the last snapshot, if it is this server's own (not `isInstalled`), ahead of the entries that it does not cover.
  * On a full disk, those entries may fit only once the snapshot is saved. The writes keep their order, so a crash still
  * leaves a prefix of them.
  *
@@ -66,14 +66,16 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
 export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const at = queue.findLastIndex(({ write }) => write.snapshot !== null);
   const last = queue[at];
-  if (last === undefined || last.write.snapshot === null || last.write.isForeign) return queue;
+  if (last === undefined || last.write.snapshot === null || last.write.isInstalled) return queue;
   const { snapshot } = last.write;
 
   // Take the snapshot off its write, and find the last write that must stay before it: one that has another snapshot,
   // or that changes an entry which this snapshot covers. If there is none, use the first write.
   const isCovered = (index: number): boolean => index > 0 && index <= snapshot.index;
   const mustPrecede = ({ write }: PendingWrite): boolean =>
-    write.snapshot !== null || isCovered(write.cutFrom) || (write.rows.length > 0 && isCovered(write.firstIndex));
+    write.snapshot !== null ||
+    isCovered(write.truncateFrom) ||
+    (write.entries.length > 0 && isCovered(write.firstIndex));
   const withoutSnapshot = queue.with(at, { ...last, write: { ...last.write, snapshot: null } });
   const lastToPrecede = withoutSnapshot.slice(0, at + 1).findLastIndex(mustPrecede);
   const splitAt = lastToPrecede === -1 ? 0 : lastToPrecede;
@@ -81,10 +83,10 @@ export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
 
   // Split that write in two: the covered entries with the snapshot, and then the remaining entries. If the write has a
   // snapshot of its own, that one is older, and is superseded.
-  const { firstIndex, rows } = toSplit.write;
+  const { firstIndex, entries } = toSplit.write;
   const coveredCount = Math.max(0, snapshot.index + 1 - firstIndex);
-  const coveredPart = { ...toSplit.write, rows: rows.slice(0, coveredCount), snapshot, isForeign: false };
-  const remainingPart = { ...NO_CHANGE, firstIndex: firstIndex + coveredCount, rows: rows.slice(coveredCount) };
+  const coveredPart = { ...toSplit.write, entries: entries.slice(0, coveredCount), snapshot, isInstalled: false };
+  const remainingPart = { ...NO_CHANGE, firstIndex: firstIndex + coveredCount, entries: entries.slice(coveredCount) };
 
   // Only the second half calls the caller's `done`, and only the first half keeps the `folded` writes. Both keep the
   // whole write's `bytes`, which is only used to size groups and for statistics.
@@ -106,21 +108,21 @@ export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const last = queue[at];
   if (last === undefined || last.write.snapshot === null) return queue;
   // An installation at the front of the queue has no earlier writes to take in.
-  if (last.write.isForeign && at === 0) return queue;
+  if (last.write.isInstalled && at === 0) return queue;
   const { snapshot } = last.write;
 
   const withoutCovered = (write: StorageWrite): StorageWrite => ({
     ...write,
     snapshot: null,
-    rows: write.rows.map((row, i) => (write.firstIndex + i > snapshot.index ? row : undefined)),
+    entries: write.entries.map((row, i) => (write.firstIndex + i > snapshot.index ? row : undefined)),
   });
   const all = queue.slice(0, at + 1);
   const writes = all.flatMap(({ folded = [], write }) => [...folded, write]).map(withoutCovered);
 
   // The covered entries will never reach the log. So even this server's own snapshot must be installed like one from
-  // another server, and is marked `isForeign`.
+  // another server, and is marked `isInstalled`.
   const installation: PendingWrite = {
-    write: { ...(writes.at(-1) as StorageWrite), snapshot, isForeign: true },
+    write: { ...(writes.at(-1) as StorageWrite), snapshot, isInstalled: true },
     folded: writes.slice(0, -1),
     done: (error) => {
       for (const { done } of all) done(error);

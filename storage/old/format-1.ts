@@ -22,15 +22,15 @@ type Step = readonly [tag: number, termOrIndex: number, voteOrEntries: unknown, 
 
 /** Replays a log of format version 1, which has no holes and is reset when a snapshot is installed. */
 class OldLog {
-  head: Row | null = null;
-  rows: Row[] = [];
+  hardState: Row | null = null;
+  entries: Row[] = [];
   /** The index of the first entry. The snapshot must cover all earlier entries. */
   firstIndex = 1;
   /** The index at which the log was last reset, or 0 if it never was. The snapshot must reach this index too. */
   resetIndex = 0;
 
   get lastIndex(): number {
-    return this.firstIndex + this.rows.length - 1;
+    return this.firstIndex + this.entries.length - 1;
   }
 
   /** Applies one step. @throws Error if the step does not continue the log. */
@@ -42,26 +42,26 @@ class OldLog {
     }
 
     // The first base step says where the log begins, and each later one must continue it.
-    if (tag === Tag.base && this.head === null) {
+    if (tag === Tag.base && this.hardState === null) {
       this.#begin(baseLastIndex + 1);
     } else if (tag === Tag.base && baseLastIndex !== this.lastIndex) {
       throw new Error(`it continues after ${baseLastIndex}, not ${this.lastIndex}`);
     }
 
     // Both `base` and `hardState` set the term and the vote.
-    this.head = [termOrIndex, voteOrEntries as number | null];
+    this.hardState = [termOrIndex, voteOrEntries as number | null];
   }
 
   #begin(index: number): void {
     this.firstIndex = index;
-    this.rows = [];
+    this.entries = [];
   }
 
   #store(index: number, flat: Row): void {
     if (index > this.lastIndex + 1) throw new Error(`entry ${index} follows entry ${this.lastIndex}`);
     if (index < this.firstIndex) this.#begin(index);
-    this.rows.length = index - this.firstIndex;
-    for (let i = 0; i < flat.length; i += 3) this.rows.push(flat.slice(i, i + 3));
+    this.entries.length = index - this.firstIndex;
+    for (let i = 0; i < flat.length; i += 3) this.entries.push(flat.slice(i, i + 3));
   }
 }
 
@@ -81,7 +81,7 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
     }
   }
 
-  const { head, rows, firstIndex, resetIndex } = log;
+  const { hardState, entries, firstIndex, resetIndex } = log;
   const index = snapshot?.index ?? 0;
   if (index < Math.max(resetIndex, firstIndex - 1)) {
     throw new CorruptLogError(directory.path, 0, "the log begins after a snapshot that is missing");
@@ -90,10 +90,10 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
   // If the log holds the snapshot's last entry with the same term, keep the entries after it. Otherwise discard the
   // whole log. A log that begins just after the snapshot has nothing to compare, and is kept.
   const coveredCount = index - firstIndex + 1;
-  const [entryTerm] = rows[coveredCount - 1] ?? [];
-  const [snapshotTerm] = snapshot?.about ?? [];
+  const [entryTerm] = entries[coveredCount - 1] ?? [];
+  const [snapshotTerm] = snapshot?.metadata ?? [];
   const isContinued = coveredCount === 0 || entryTerm === snapshotTerm;
-  return { head, snapshot, rows: isContinued ? rows.slice(coveredCount) : [] };
+  return { hardState, snapshot, entries: isContinued ? entries.slice(coveredCount) : [] };
 }
 
 // The layout of a snapshot file:
@@ -123,5 +123,5 @@ async function readSnapshot(directory: Directory, index: number): Promise<Stored
     data.length === numberAt(Offset.dataLength) &&
     checksum(data, 0) === bytes.readUInt32LE(bytes.length - CRC_BYTES);
   if (!isWhole || numberAt(Offset.index) !== index) throw new CorruptLogError(file, 0, "its checksums do not match");
-  return { index, about: [numberAt(Offset.term)], data: new SnapshotBlob([data]) };
+  return { index, metadata: [numberAt(Offset.term)], data: new SnapshotBlob([data]) };
 }

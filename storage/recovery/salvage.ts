@@ -23,7 +23,7 @@ export function salvage({ snapshots, segments }: Survey): StoredState {
   const snapshotIndex = snapshot?.index ?? 0;
   const runs = segments.flatMap((segment) => unlessCorrupt(() => runsOf(segment)) ?? []);
   const first = runs.findLast((run) => startOf(run) <= snapshotIndex);
-  if (first === undefined) return { head: null, snapshot, rows: [] };
+  if (first === undefined) return { hardState: null, snapshot, entries: [] };
   const log = new Replay(snapshotIndex);
   unlessCorrupt(() => {
     for (const [i, run] of runs.slice(runs.indexOf(first)).entries()) {
@@ -32,7 +32,7 @@ export function salvage({ snapshots, segments }: Survey): StoredState {
     }
     log.finish();
   });
-  return { head: log.contents.head, snapshot, rows: log.contents.rows };
+  return { hardState: log.contents.hardState, snapshot, entries: log.contents.entries };
 }
 
 /** @throws CorruptLogError if the header is damaged. No record can be checked without its salt. */
@@ -65,8 +65,11 @@ function runsOf({ name: file, number: sequence, bytes }: Found<ScannedSegment>):
 function withBase(frames: Frames): Frames {
   if (frames[0]?.offset === HEADER_BYTES) return frames;
   const changes = frames.flatMap(({ payload }) => decodeRecord(payload)?.changes ?? []);
-  const { firstIndex = Number.MAX_SAFE_INTEGER } = changes.find(({ rows }) => rows.length > 0) ?? {};
-  return [{ offset: 0, payload: encodeBase({ head: null, lastIndex: firstIndex - 1, previousEnd: 0 }) }, ...frames];
+  const { firstIndex = Number.MAX_SAFE_INTEGER } = changes.find(({ entries: rows }) => rows.length > 0) ?? {};
+  return [
+    { offset: 0, payload: encodeBase({ hardState: null, lastIndex: firstIndex - 1, previousEnd: 0 }) },
+    ...frames,
+  ];
 }
 
 function startOf({ frames: [base] }: ScannedSegment): number {

@@ -222,8 +222,8 @@ class SegmentSorter {
 function canBeginLog({ version, frames: [base] }: ScannedSegment, snapshotIndex: number | undefined): boolean {
   if (version === 1 || base === undefined || snapshotIndex === undefined) return false;
   try {
-    const { head, lastIndex } = decodeBase(base.payload);
-    return head !== null && lastIndex <= snapshotIndex;
+    const { hardState, lastIndex } = decodeBase(base.payload);
+    return hardState !== null && lastIndex <= snapshotIndex;
   } catch {
     // The replay reports a record that cannot be parsed.
     return false;
@@ -276,10 +276,10 @@ class SegmentReplay {
       throw new CorruptLogError(this.#directory.path, 0, "there is a snapshot, but no log segment");
     }
     const lastInstallation = this.#log.finish();
-    const { head, lastIndex, rows } = this.#log.contents;
-    const replayed = { head, snapshot: this.#snapshot, rows };
+    const { hardState, lastIndex, entries } = this.#log.contents;
+    const replayed = { hardState, snapshot: this.#snapshot, entries };
     const state = (await this.#paged?.finish(replayed)) ?? replayed;
-    return { head, lastIndex, segments: this.#segments, lastInstallation, state, reader: this.#paged?.reader };
+    return { hardState, lastIndex, segments: this.#segments, lastInstallation, state, reader: this.#paged?.reader };
   }
 }
 

@@ -66,7 +66,7 @@ function cutSegmentIn({ log, segments }: Survey, witness: Witnessed): CorruptLog
 
   // Releases before 0.12.0 do not make this check. A later term shows that one of them has continued the cut log, and
   // what it has stored must open.
-  const isContinued = (termIn(log.head ?? []) ?? 0) > closed.term;
+  const isContinued = (termIn(log.hardState ?? []) ?? 0) > closed.term;
   if (isContinued) return null;
 
   const reason =

@@ -79,12 +79,12 @@ class NewSnapshot {
   }
 
   /**
-   * Appends the trailer with the engine's metadata (`about`), then syncs and renames the file. @throws DiskFullError;
-   * retry later.
+   * Appends the trailer with the engine's metadata (`metadata`), then syncs and renames the
+   * file. @throws DiskFullError; retry later.
    */
-  async finish(about: Row): Promise<void> {
+  async finish(metadata: Row): Promise<void> {
     if (!this.#hasTrailer) {
-      const frame = encodeFrames([encode([about, this.checksums.total])], TRAILER_LOCATION, checksum);
+      const frame = encodeFrames([encode([metadata, this.checksums.total])], TRAILER_LOCATION, checksum);
       const end = Buffer.alloc(LENGTH_BYTES);
       end.writeUInt32LE(frame.length);
       await this.#out.append(Buffer.concat([frame, end]));
@@ -219,7 +219,7 @@ export class Snapshots {
    */
   async save(snapshot: StoredSnapshot): Promise<void> {
     if (this.beforeSave !== undefined) await this.beforeSave();
-    const { index, about, data } = snapshot;
+    const { index, metadata, data } = snapshot;
 
     // Use the temporary file that `take` or `receive` has written. A snapshot that is only in memory gets one now.
     const streamed = this.#uncommitted.find((each) => each.data === data);
@@ -234,7 +234,7 @@ export class Snapshots {
       data.checksum ??= newSnapshot.checksums.total;
       const isIntact = data.checksum === newSnapshot.checksums.total;
       assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
-      await newSnapshot.finish(about);
+      await newSnapshot.finish(metadata);
     } catch (error) {
       if (streamed === undefined) await newSnapshot.abandon();
       throw error;
@@ -321,7 +321,7 @@ export async function openSnapshot(
   try {
     const staysOnDisk = memoryBytes < Infinity && (await file.size()) > memoryBytes;
     const chunks: Uint8Array[] = [];
-    const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => {
+    const { metadata, checksums } = await checkSnapshot(path, file, index, (chunk) => {
       if (!staysOnDisk) chunks.push(chunk);
     });
 
@@ -330,7 +330,7 @@ export async function openSnapshot(
     const dataFile = new DataFile(path, file, checksums);
     data.movedTo(dataFile);
     if (staysOnDisk) data.pin();
-    return { snapshot: { index, about, data }, file: dataFile };
+    return { snapshot: { index, metadata, data }, file: dataFile };
   } catch (error) {
     await file.close();
     throw error;
@@ -347,7 +347,7 @@ export async function checkSnapshot(
   file: DiskFile,
   index: number,
   onChunk: (chunk: Uint8Array) => void | Promise<void>,
-): Promise<{ about: Row; checksums: BlockChecksums }> {
+): Promise<{ metadata: Row; checksums: BlockChecksums }> {
   const read = (position: number, length: number): Promise<Buffer> => readAt(file, position, length);
   const size = await file.size();
   decodeHeader("snapshot", path, await read(0, HEADER_BYTES), index);
@@ -367,7 +367,7 @@ export async function checkSnapshot(
     checksum,
   );
   if (typeof frame === "string") throw new CorruptLogError(path, dataEnd, frame);
-  const [about, expected] = decode(frame.payload) as [Row, number];
+  const [metadata, expected] = decode(frame.payload) as [Row, number];
 
   const checksums = new BlockChecksums();
   for (let at = HEADER_BYTES; at < dataEnd; at += CHUNK_BYTES) {
@@ -378,7 +378,7 @@ export async function checkSnapshot(
   if (checksums.total !== expected) {
     throw new CorruptLogError(path, HEADER_BYTES, "the checksum of its data does not match");
   }
-  return { about, checksums };
+  return { metadata, checksums };
 }
 
 /** Saves a snapshot durably and closes its file. @throws DiskFullError, or the disk's own error. */

@@ -128,7 +128,7 @@ describe("storage that completes later", () => {
         encode("x".repeat(50_000));
         cluster.rafts[leader]!.start("a command");
       }
-      const fields = writes.flatMap(({ rows }) => rows).flatMap((row) => Object.values(row ?? {}) as unknown[]);
+      const fields = writes.flatMap(({ entries }) => entries).flatMap((row) => Object.values(row ?? {}) as unknown[]);
       const buffers = new Set(fields.flatMap((field) => (field instanceof Uint8Array ? [field.buffer] : [])));
       const bytes = [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
       expect(buffers.size).toBeGreaterThan(0);
@@ -218,9 +218,12 @@ describe("invalid messages", () => {
   /** A follower with a snapshot up to 3, of term 2, and a log of two entries beyond. */
   function stored(): Persister {
     const persister = new Persister();
-    const rows = [1, 2, 2, 2, 3].map((term) => [term, 0, encode(term)]);
-    persister.write({ ...NO_CHANGE, head: [4, 1], firstIndex: 1, rows }, () => {});
-    persister.write({ ...NO_CHANGE, snapshot: { index: 3, about: [2], data: new SnapshotBlob([bytes(9)]) } }, () => {});
+    const entries = [1, 2, 2, 2, 3].map((term) => [term, 0, encode(term)]);
+    persister.write({ ...NO_CHANGE, hardState: [4, 1], firstIndex: 1, entries }, () => {});
+    persister.write(
+      { ...NO_CHANGE, snapshot: { index: 3, metadata: [2], data: new SnapshotBlob([bytes(9)]) } },
+      () => {},
+    );
     return persister;
   }
 

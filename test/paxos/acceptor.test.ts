@@ -69,7 +69,7 @@ test("a promise waits for the disk, and so does a vote", () => {
   const promised = acceptor.ask(prepare(100_001));
   expect(promised.answer).toMatchObject({ granted: true, ballot: 100_001 });
   expect(promised.effects).toContainEqual(
-    expect.objectContaining({ type: "persist", write: promised.after, head: [100_001, 1, 0] }),
+    expect.objectContaining({ type: "persist", write: promised.after, hardState: [100_001, 1, 0] }),
   );
   const voted = acceptor.ask(accept(100_001, 1, [value(100_001, "a")]));
   expect(voted.answer).toMatchObject({ ballot: 100_001, first: 1, count: 1 });
@@ -114,15 +114,15 @@ test("votes are stored at their instances, and the commit index piggybacks on th
   const values = [value(100_001, "b"), value(100_001, "c")];
   const [first] = writes(acceptor.ask(accept(100_001, 2, values)).effects);
   expect(first).toMatchObject({
-    head: [100_001, 1, 0],
+    hardState: [100_001, 1, 0],
     firstIndex: 2,
-    rows: values.map(({ data }) => [100_001, 100_001, 0, data]),
+    entries: values.map(({ data }) => [100_001, 100_001, 0, data]),
   });
   // The leader says that the first two are chosen: that alone is not worth a write.
   acceptor.ask(accept(100_001, 1, [value(100_001, "a")], 2));
   expect(writes(acceptor.ask(accept(100_001, 4, [], 2)).effects)).toEqual([]);
   const [next] = writes(acceptor.ask(accept(100_001, 4, [value(100_001, "d")], 2)).effects);
-  expect(next).toMatchObject({ head: [100_001, 1, 2], firstIndex: 4 });
+  expect(next).toMatchObject({ hardState: [100_001, 1, 2], firstIndex: 4 });
 });
 
 test("a snapshot replaces the votes up to its index, and no others", () => {
@@ -132,10 +132,10 @@ test("a snapshot replaces the votes up to its index, and no others", () => {
   acceptor.core.compact(0, 2, new SnapshotBlob([new Uint8Array(3)]));
   const [write, ...others] = acceptor.core.takeEffects().filter((effect) => effect.type === "persist");
   expect(write).toMatchObject({
-    snapshot: { index: 2, about: [100_001, [0, 1, 2]] },
-    isForeign: false,
-    cutFrom: 0,
-    rows: [],
+    snapshot: { index: 2, metadata: [100_001, [0, 1, 2]] },
+    isInstalled: false,
+    truncateFrom: 0,
+    entries: [],
   });
   expect(others).toEqual([]);
   expect(acceptor.core.state.log.voteAt(3)).toMatchObject({ ballot: 100_001 });
@@ -163,21 +163,21 @@ test("a snapshot from another server must be durable before anything depends on 
   acceptor.core.step(0, { type: "reply", from: 1, message });
   const effects = acceptor.core.takeEffects();
   const write = effects.find((effect) => effect.type === "persist" && effect.snapshot !== null);
-  expect(write).toMatchObject({ isForeign: true, cutFrom: 0 });
+  expect(write).toMatchObject({ isInstalled: true, truncateFrom: 0 });
   expect(effects).toContainEqual(
     expect.objectContaining({ type: "restore", after: (write as { write: number }).write }),
   );
 });
 
 test("a restarted proposer never uses a ballot again", () => {
-  const acceptor = new Acceptor({ ...EMPTY, head: [300_002, 2, 0] });
+  const acceptor = new Acceptor({ ...EMPTY, hardState: [300_002, 2, 0] });
   acceptor.core.step(5000, { type: "tick" });
   expect(acceptor.core.state.role).toBe("candidate");
   expect(acceptor.core.state.term).toBe(400_000);
 });
 
 test("with leases, an acceptor that starts again protects the leader whom it may just have promised one", () => {
-  const stored = { ...EMPTY, head: [100_001, 1, 0] };
+  const stored = { ...EMPTY, hardState: [100_001, 1, 0] };
   const grants = (acceptor: Acceptor, now: number): boolean => {
     acceptor.core.step(now, { type: "request", request: 1, message: prepare(200_002) });
     const reply = acceptor.core.takeEffects().find((effect) => effect.type === "reply");

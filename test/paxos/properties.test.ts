@@ -95,9 +95,9 @@ test(
           for (const effect of core.takeEffects()) {
             if (effect.type !== "persist") continue;
             // A crash may leave the first rows of a write.
-            for (let rows = 0; rows < effect.rows.length; rows++) {
+            for (let rows = 0; rows < effect.entries.length; rows++) {
               const torn = disk.copy();
-              torn.write({ ...effect, rows: effect.rows.slice(0, rows) }, () => {});
+              torn.write({ ...effect, entries: effect.entries.slice(0, rows) }, () => {});
               expect(startFrom(torn).state.term).toBe(core.state.term);
             }
             disk.write(effect, () => {});

@@ -348,7 +348,7 @@ describe("an acceptor in the network", () => {
 
   test("does not start on the storage of a Raft server", () => {
     const storage = new Persister();
-    storage.write({ ...NO_CHANGE, firstIndex: 1, rows: [[1, 0, encode(["put", "k", "v"])]] }, () => {});
+    storage.write({ ...NO_CHANGE, firstIndex: 1, entries: [[1, 0, encode(["put", "k", "v"])]] }, () => {});
     expect(() => startAcceptor({ storage })).toThrow("holds no acceptor's journal");
     expect(() => startAcceptor({ storage: new Persister(), snapshotFrom: 0 })).toThrow("at least 1 byte, got 0");
   });

@@ -136,7 +136,7 @@ test("what is stored is small after a compaction, however much went through it",
     sizes.push(cluster.disk(1).stateSize());
   }
   expect(Math.max(...sizes)).toBeLessThan(20);
-  expect(cluster.disk(1).load().rows).toEqual([]);
+  expect(cluster.disk(1).load().entries).toEqual([]);
   // So it is where nothing was voted for since the last snapshot, and where one is installed.
   cluster.isolate(2);
   cluster.commit(0, "x");

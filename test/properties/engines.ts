@@ -37,15 +37,15 @@ const RAFT: Subject = {
   // A snapshot up to 3, of term 2, a log of two entries beyond, and a vote in term 4.
   first: {
     ...NO_CHANGE,
-    head: [4, 1],
-    snapshot: { index: 3, about: [2], data: new SnapshotBlob([Uint8Array.of(9)]) },
-    isForeign: true,
+    hardState: [4, 1],
+    snapshot: { index: 3, metadata: [2], data: new SnapshotBlob([Uint8Array.of(9)]) },
+    isInstalled: true,
     firstIndex: 4,
-    rows: [2, 3].map((term) => [term, 0, encode(`of term ${term}`)]),
+    entries: [2, 3].map((term) => [term, 0, encode(`of term ${term}`)]),
   },
   check(stored, write) {
-    const before = (stored.head ?? [0, null]) as [number, number | null];
-    const [term, votedFor] = (write.head ?? before) as typeof before;
+    const before = (stored.hardState ?? [0, null]) as [number, number | null];
+    const [term, votedFor] = (write.hardState ?? before) as typeof before;
     if (term < before[0]) throw new Error(`the term goes back from ${before[0]} to ${term}`);
     if (term === before[0] && before[1] !== null && votedFor !== before[1]) {
       throw new Error(`a second vote in term ${term}: ${before[1]}, then ${votedFor}`);
@@ -79,10 +79,10 @@ const PAXOS: Subject = {
   ...ofPaxos,
   make: makePaxos,
   check(stored, write) {
-    const ballot = (stored.head?.[0] as number | undefined) ?? 0;
-    const promised = (write.head?.[0] as number | undefined) ?? ballot;
+    const ballot = (stored.hardState?.[0] as number | undefined) ?? 0;
+    const promised = (write.hardState?.[0] as number | undefined) ?? ballot;
     if (promised < ballot) throw new Error(`the promise goes back from ${ballot} to ${promised}`);
-    for (const vote of votesIn(write.firstIndex, write.rows)) {
+    for (const vote of votesIn(write.firstIndex, write.entries)) {
       if (vote.ballot > promised) throw new Error(`a vote in ${vote.ballot} under the promise of ${promised}`);
     }
   },

@@ -70,7 +70,7 @@ describe.each(ENGINES)("%s: a schedule fails", (_, makeCluster) => {
     const schedule = new Schedule(1, makeCluster, FIGURE_8);
     const { oracle } = schedule.cluster;
     const erase = (server) => {
-      const event = { server, write: { ...NO_CHANGE, cutFrom: 1 } };
+      const event = { server, write: { ...NO_CHANGE, truncateFrom: 1 } };
       oracle.writing(event);
       oracle.durable(event);
     };

@@ -21,7 +21,7 @@ import { HandDisk } from "../harness/core/hand-disk.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { holds, holdsAsync } from "./property.js";
 
-const BASE = encodeBase({ head: null, lastIndex: 0, previousEnd: 0 });
+const BASE = encodeBase({ hardState: null, lastIndex: 0, previousEnd: 0 });
 
 // ---- records
 
@@ -45,9 +45,15 @@ function writesOf(generated: readonly WriteSpec[]): StorageWrite[] {
   let lastIndex = 0;
   return generated.map(({ back, sizes, isCut, hasHead }, i) => {
     const firstIndex = Math.max(1, lastIndex + 1 - back);
-    const rows = sizes.map((size, j) => (size === null ? undefined : [i, new Uint8Array(size).fill(j)]));
-    lastIndex = firstIndex + rows.length - 1;
-    return { ...NO_CHANGE, head: hasHead ? [i, null] : null, cutFrom: isCut ? firstIndex : 0, firstIndex, rows };
+    const entries = sizes.map((size, j) => (size === null ? undefined : [i, new Uint8Array(size).fill(j)]));
+    lastIndex = firstIndex + entries.length - 1;
+    return {
+      ...NO_CHANGE,
+      hardState: hasHead ? [i, null] : null,
+      truncateFrom: isCut ? firstIndex : 0,
+      firstIndex,
+      entries,
+    };
   });
 }
 
@@ -97,13 +103,13 @@ function expectBeginning(scanned: ScannedSegment, { payloads, ends }: Segment, c
   expect(scanned.end).toBe(ends[count - 1]);
 }
 
-function replayed(payloads: readonly Uint8Array[]): Pick<StoredState, "head" | "rows"> {
+function replayed(payloads: readonly Uint8Array[]): Pick<StoredState, "hardState" | "entries"> {
   const replay = new Replay(0);
   const frames = [BASE, ...payloads].map((payload) => ({ offset: 0, payload }));
   replay.add({ file: "f", version: 2, salt: 0, frames, end: 0, syncedEnd: 0, tail: null });
   replay.finish();
-  const { head, rows } = replay.contents;
-  return { head, rows };
+  const { hardState, entries } = replay.contents;
+  return { hardState, entries };
 }
 
 test("arbitrary bytes as a record give a descriptive error or replayable changes", () => {
@@ -160,11 +166,11 @@ test("arbitrary bytes as a segment are rejected with a typed error", () => {
   );
 });
 
-function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "head" | "rows"> {
+function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "hardState" | "entries"> {
   const memory = new Persister();
   for (const write of writes) memory.write(write, () => {});
-  const { head, rows } = memory.load();
-  return { head, rows };
+  const { hardState, entries } = memory.load();
+  return { hardState, entries };
 }
 
 test("flipped bits are reported as corruption or as a torn tail that was never durable, never as other records", () => {
@@ -218,21 +224,21 @@ test("a valid frame at another offset, from another segment or inside a value is
 test("a snapshot file returns its bytes, and is rejected if truncated, extended or bit-flipped", async () => {
   const snapshot = fc.record({
     index: fc.nat(2 ** 40),
-    about: fc.tuple(fc.nat(2 ** 40)),
+    metadata: fc.tuple(fc.nat(2 ** 40)),
     parts: fc.array(fc.uint8Array({ maxLength: 30 }), { maxLength: 3 }),
   });
   const more = fc.uint8Array({ minLength: 1, maxLength: 5 });
   await holdsAsync(
-    fc.asyncProperty(snapshot, fc.infiniteStream(fc.nat()), more, async ({ index, about, parts }, randoms, tail) => {
+    fc.asyncProperty(snapshot, fc.infiniteStream(fc.nat()), more, async ({ index, metadata, parts }, randoms, tail) => {
       const disk = new HandDisk();
       const directory = new Directory("d", disk.mount());
-      await writeSnapshot(directory, { index, about, data: new SnapshotBlob(parts) });
+      await writeSnapshot(directory, { index, metadata, data: new SnapshotBlob(parts) });
       const path = directory.pathOf(disk.names[0]!.slice("d/".length));
       const bytes = disk.content(path);
       const found = await openSnapshot(directory, index);
       expect({ ...found.snapshot, data: concatBytes(found.snapshot.data.parts) }).toEqual({
         index,
-        about,
+        metadata,
         data: concatBytes(parts),
       });
       const refuse = async (bad: Buffer, what: string): Promise<void> => {

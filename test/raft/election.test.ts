@@ -155,7 +155,7 @@ describe("votes", () => {
     const cluster = new CoreCluster(3);
     cluster.holdDisk(0);
     expect(cluster.ask(0, requestVote({ term: 7, candidate: 1 }))).toBeNull();
-    expect(cluster.heldWrites(0).map((write) => write.head)).toEqual([[7, 1]]);
+    expect(cluster.heldWrites(0).map((write) => write.hardState)).toEqual([[7, 1]]);
     cluster.releaseDisk(0);
     cluster.restart(0);
     expect(cluster.core(0).state.term).toBe(7);

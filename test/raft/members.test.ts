@@ -70,7 +70,7 @@ describe("membership (§6)", () => {
     server.hear(appendEntries({ entries, leaderCommit: 2 }));
     server.core.compact(0, 2, new SnapshotBlob([bytes("state")]));
     server.store();
-    expect(server.disk.load().snapshot).toMatchObject({ index: 2, about: [1, [0, 1, 2, 3]] });
+    expect(server.disk.load().snapshot).toMatchObject({ index: 2, metadata: [1, [0, 1, 2, 3]] });
     expect(server.members).toEqual(twice(0, 1, 2));
     server.hear(installSnapshot({ lastIncludedIndex: 9, members: [0, 1, 5] }));
     expect(server.members).toEqual(twice(0, 1, 5));

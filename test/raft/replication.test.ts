@@ -28,7 +28,7 @@ describe("replication (§5.3)", () => {
     cluster.deliverAll();
     // The two others are a majority without it.
     expect(cluster.committed(0)).toEqual(["x"]);
-    expect(cluster.disk(0).load().rows).toEqual([]);
+    expect(cluster.disk(0).load().entries).toEqual([]);
     cluster.releaseDisk(0);
     cluster.run(100);
     for (const n of cluster.all) expect(cluster.committed(n)).toEqual(["x"]);

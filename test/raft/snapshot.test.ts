@@ -66,8 +66,8 @@ describe("taking a snapshot (§7)", () => {
     for (const command of ["a", "b", "c"]) cluster.propose(0, command);
     cluster.oracle.given({ index: 2, term: 1, data: bytes("ab") });
     cluster.act(0, (core) => expect(core.compact(cluster.now, 2, new SnapshotBlob([bytes("ab")]))).toBe(true));
-    const { snapshot, rows } = cluster.disk(0).load();
-    expect(snapshot).toMatchObject({ index: 2, about: [1, [0]] });
+    const { snapshot, entries: rows } = cluster.disk(0).load();
+    expect(snapshot).toMatchObject({ index: 2, metadata: [1, [0]] });
     expect(rows).toHaveLength(1);
     expect(cluster.committed(0)).toEqual(["c"]);
     expect(cluster.core(0).state.log).toMatchObject({ lastIncludedIndex: 2, lastIncludedTerm: 1, lastIndex: 3 });
@@ -284,7 +284,7 @@ describe("installing a snapshot (figure 13, follower's side)", () => {
     expect(cluster.logTerms(0)).toEqual([2, 2, 3]);
     expect(cluster.core(0).state).toMatchObject({ commitIndex: 5, durableIndex: 8 });
     expect(cluster.appliedIndex(0)).toBe(5);
-    expect(cluster.disk(0).load().rows).toHaveLength(3);
+    expect(cluster.disk(0).load().entries).toHaveLength(3);
   });
 
   test("step 7: otherwise all of it goes, on the disk too", () => {
@@ -293,7 +293,7 @@ describe("installing a snapshot (figure 13, follower's side)", () => {
       cluster.ask(0, installSnapshot({ term: 3, ...snapshot }));
       expect(cluster.core(0).state.log).toMatchObject({ lastIncludedIndex: 5, lastIncludedTerm: 2, lastIndex: 5 });
       expect(cluster.core(0).state.durableIndex).toBe(5);
-      expect(cluster.disk(0).load().rows).toEqual([]);
+      expect(cluster.disk(0).load().entries).toEqual([]);
       cluster.restart(0);
       expect(cluster.core(0).state).toMatchObject({ commitIndex: 5, durableIndex: 5, log: { lastIndex: 5 } });
     }

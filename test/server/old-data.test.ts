@@ -73,13 +73,13 @@ test("the upgrade names servers by id: ballots keep their order and proposers, a
     return storage.load();
   };
   // Of three servers: 15 was the fifth round of the first, 13 the fourth of the second, 9 the third of the first.
-  const { head, snapshot, rows } = await convert("paxos");
-  expect(head).toEqual([500_003, 3, 26]);
-  expect(snapshot).toMatchObject({ index: 17, about: [100_003] });
+  const { hardState, snapshot, entries: rows } = await convert("paxos");
+  expect(hardState).toEqual([500_003, 3, 26]);
+  expect(snapshot).toMatchObject({ index: 17, metadata: [100_003] });
   const ballots = rows.map((row) => [row?.[0], row?.[1]]);
   expect(ballots).toContainEqual([400_005, 300_003]);
   expect(ballots.flat().every((ballot) => IDS.includes((ballot as number) % 100_000))).toBe(true);
-  const [, vote] = (await convert("raft")).head as [number, number];
+  const [, vote] = (await convert("raft")).hardState as [number, number];
   expect(IDS).toContain(vote);
 });
 

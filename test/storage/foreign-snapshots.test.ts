@@ -13,7 +13,7 @@ test.each([false, true])(
     inWorld(async (world) => {
       const storage = await world.open();
       await save(storage, write(1, "a", "b"));
-      await save(storage, change({ snapshot: snapshotAt(5), isForeign: true, cutFrom: 6 }));
+      await save(storage, change({ snapshot: snapshotAt(5), isInstalled: true, truncateFrom: 6 }));
       // Killed, not closed: a seal would confirm the installation just as well.
       world.machine.killProcess();
       if (crashed) {
@@ -39,16 +39,16 @@ test.each(["losePower", "killProcess"] as const)(
     for (let operations = 1; !outcomes.has("no crash"); operations++) {
       await inWorld(async (world) => {
         const storage = await world.open();
-        await save(storage, { ...write(1, "a"), head: [4] });
+        await save(storage, { ...write(1, "a"), hardState: [4] });
         const hasCrashed = await new Promise<boolean>((resolve) => {
           world.machine.haltAfter(operations, how, () => resolve(true));
-          storage.write(change({ head: [10], snapshot: snapshotAt(5), isForeign: true, cutFrom: 6 }), () =>
+          storage.write(change({ hardState: [10], snapshot: snapshotAt(5), isInstalled: true, truncateFrom: 6 }), () =>
             resolve(false),
           );
         });
         if (!hasCrashed) return void outcomes.add("no crash");
-        const { head, snapshot } = (await world.open()).load();
-        outcomes.add(snapshot === null ? "no snapshot" : `a snapshot in term ${Number(head[0])}`);
+        const { hardState, snapshot } = (await world.open()).load();
+        outcomes.add(snapshot === null ? "no snapshot" : `a snapshot in term ${Number(hardState[0])}`);
       });
     }
     expect([...outcomes]).toEqual(["no snapshot", "a snapshot in term 10", "no crash"]);

@@ -44,7 +44,7 @@ class Machine {
 
 const snapshot = (index: number): StorageWrite["snapshot"] => ({
   index,
-  about: [1],
+  metadata: [1],
   data: new SnapshotBlob([Buffer.alloc(100, index)]),
 });
 
@@ -55,12 +55,14 @@ async function live(storage: DurableStorage): Promise<void> {
       storage.write({ ...NO_CHANGE, ...write }, (error) => (error === null ? resolve() : reject(error)));
     });
   const append = async (from: number, to: number): Promise<void> => {
-    for (let index = from; index <= to; index++) await save({ firstIndex: index, rows: [[1, 0, Buffer.alloc(600)]] });
+    for (let index = from; index <= to; index++) {
+      await save({ firstIndex: index, entries: [[1, 0, Buffer.alloc(600)]] });
+    }
   };
   await append(1, 5);
   await save({ snapshot: snapshot(4) });
   await append(6, 12);
-  await save({ snapshot: snapshot(20), isForeign: true, cutFrom: 21 });
+  await save({ snapshot: snapshot(20), isInstalled: true, truncateFrom: 21 });
   await append(21, 28);
   await save({ snapshot: snapshot(28) });
   await append(29, 30);
@@ -95,7 +97,7 @@ describe.each([snapshotName(4), segmentName(1), segmentName(2)])("while another 
       machine.disk.losePower();
       const storage = await machine.open();
       expect(storage.load().snapshot?.index).toBe(28);
-      expect(storage.load().rows).toHaveLength(2);
+      expect(storage.load().entries).toHaveLength(2);
       expect(storage.recovery.setAside).toBeUndefined();
       machine.held.clear();
       expect(await machine.names()).toHaveLength(storage.stats().segments + 1);

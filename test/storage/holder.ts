@@ -2,8 +2,8 @@
 import { NO_CHANGE, openStorage } from "../../storage/index.js";
 
 const storage = await openStorage({ dir: process.argv[2] as string });
-const next = storage.load().rows.length + 1;
-storage.write({ ...NO_CHANGE, firstIndex: next, rows: [[`row ${next}`]] }, (error) => {
+const next = storage.load().entries.length + 1;
+storage.write({ ...NO_CHANGE, firstIndex: next, entries: [[`row ${next}`]] }, (error) => {
   process.stdout.write(`${error?.message ?? `wrote ${next}`}\n`);
 });
 setInterval(() => {}, 1000);

@@ -11,10 +11,10 @@ const pathOf = (sequence: number): string => `/data/${segmentName(sequence)}`;
 const namesIn = async ({ machine }: World): Promise<string[]> => (await machine.mount().list("/data")).toSorted();
 
 /** Leaves a compacted log, beside an early copy of its first segment. Returns that copy, and the log's own files. */
-async function copyTwice(world: World, snapshotIndex: number, head: number[] | null = TERM_AND_VOTE) {
+async function copyTwice(world: World, snapshotIndex: number, hardState: number[] | null = TERM_AND_VOTE) {
   const disk = world.machine.mount();
   const storage = await world.open({ segmentBytes: 4096 });
-  await save(storage, { ...write(1, "first"), head });
+  await save(storage, { ...write(1, "first"), hardState });
   const early = Buffer.from(await disk.read(pathOf(1)));
   for (let index = 2; index <= snapshotIndex + 3; index++) await save(storage, write(index, `${index}`.padEnd(5000)));
   await save(storage, change({ snapshot: snapshotAt(snapshotIndex) }));
@@ -46,8 +46,8 @@ describe.each([
         expect(formatInspection(await inspect("/data", world.machine.mount()))).toContain("will be set aside");
         world.open().catch(() => {});
         await world.runtime.clock.sleep(atMs);
-        const { head, rows } = (await world.reopen()).load();
-        expect([head, rows.length]).toEqual([TERM_AND_VOTE, 3]);
+        const { hardState, entries } = (await world.reopen()).load();
+        expect([hardState, entries.length]).toEqual([TERM_AND_VOTE, 3]);
         const kept = await world.machine.mount().read(`/data/damaged-leftover-${segmentName(1)}`);
         expect(Buffer.from(kept)).toEqual(early);
       });

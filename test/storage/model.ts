@@ -4,9 +4,9 @@ import { SnapshotBlob } from "../../runtime/index.js";
 
 /** What a storage may hold: rows and heads by their numbers, and the snapshots that may stand for the first rows. */
 interface State {
-  readonly head: number;
+  readonly hardState: number;
   /** By index; none at 0. */
-  readonly rows: readonly (number | undefined)[];
+  readonly entries: readonly (number | undefined)[];
   readonly snapshots: readonly { readonly index: number; readonly text: string }[];
   /** Rows up to here may be gone: a snapshot must reach at least so far. */
   readonly base: number;
@@ -33,7 +33,7 @@ function numberOf(row: Row | undefined): number | "damaged" | undefined {
 export class Model {
   readonly #random: Random;
   readonly #shape: Shape;
-  #states: State[] = [{ head: 0, rows: [undefined], snapshots: [], base: 0 }];
+  #states: State[] = [{ hardState: 0, entries: [undefined], snapshots: [], base: 0 }];
   #acknowledged = 0;
   #numbers = 0;
 
@@ -54,15 +54,15 @@ export class Model {
   }
 
   #draw(): StorageWrite {
-    const { rows, snapshots } = this.#now;
+    const { entries, snapshots } = this.#now;
     const draw = this.#shape === "fixed" ? 0 : this.#random.next();
     const first = (snapshots.at(-1)?.index ?? 0) + 1;
-    const end = Math.max(first, rows.length);
+    const end = Math.max(first, entries.length);
     if (draw < 0.45) return this.#store(end);
-    if (draw < 0.55) return { ...NO_CHANGE, head: this.#newHead({}) };
+    if (draw < 0.55) return { ...NO_CHANGE, hardState: this.#newHead({}) };
     if (draw < 0.65) return this.#cut(this.#random.int(first, end));
     if (draw < 0.75) return this.#store(this.#random.int(first, end + 3));
-    if (draw < 0.9) return first < rows.length ? this.#snapshot(first, rows.length - 1) : this.#store(end);
+    if (draw < 0.9) return first < entries.length ? this.#snapshot(first, entries.length - 1) : this.#store(end);
     return this.#takeOver(this.#random.int(first, end + 3));
   }
 
@@ -71,9 +71,9 @@ export class Model {
   }
 
   #newHead(change: Partial<State>): Row {
-    const head = ++this.#numbers;
-    this.#push({ head, ...change });
-    return [head, null];
+    const hardState = ++this.#numbers;
+    this.#push({ hardState, ...change });
+    return [hardState, null];
   }
 
   /** One to four rows from `firstIndex` on, which may leave out some. */
@@ -81,23 +81,23 @@ export class Model {
     const written: (Row | undefined)[] = [];
     for (let count = this.#random.int(1, 4); count > 0; count--) {
       if (this.#shape === "mixed" && this.#random.next() < 0.1) written.push(undefined);
-      const rows = [...this.#now.rows];
-      rows[firstIndex + written.length] = ++this.#numbers;
+      const entries = [...this.#now.entries];
+      entries[firstIndex + written.length] = ++this.#numbers;
       written.push(makeRow(this.#numbers, this.#shape === "fixed" ? 8 : this.#random.int(0, 60)));
-      this.#push({ rows });
+      this.#push({ entries });
     }
-    return { ...NO_CHANGE, firstIndex, rows: written };
+    return { ...NO_CHANGE, firstIndex, entries: written };
   }
 
-  #cut(cutFrom: number): StorageWrite {
-    const head = this.#newHead({ rows: this.#now.rows.slice(0, cutFrom) });
-    return { ...this.#store(cutFrom), head, cutFrom };
+  #cut(truncateFrom: number): StorageWrite {
+    const hardState = this.#newHead({ entries: this.#now.entries.slice(0, truncateFrom) });
+    return { ...this.#store(truncateFrom), hardState, truncateFrom };
   }
 
   #draft(index: number): { index: number; text: string; stored: StorageWrite["snapshot"] } {
     const text = `snapshot ${++this.#numbers}${"y".repeat(this.#random.int(0, 200))}`;
     const parts = [Buffer.from(text.slice(0, 5)), Buffer.from(text.slice(5))];
-    return { index, text, stored: { index, about: [text.length], data: new SnapshotBlob(parts) } };
+    return { index, text, stored: { index, metadata: [text.length], data: new SnapshotBlob(parts) } };
   }
 
   #snapshot(least: number, most: number): StorageWrite {
@@ -105,7 +105,8 @@ export class Model {
     const before = this.#now;
     const snapshots = [...before.snapshots, snapshot];
     // On a full disk, the snapshot may overtake the writes that change nothing that it covers.
-    const covered = ({ rows }: State): string => Array.from({ length: snapshot.index + 1 }, (_, i) => rows[i]).join();
+    const covered = ({ entries }: State): string =>
+      Array.from({ length: snapshot.index + 1 }, (_, i) => entries[i]).join();
     for (let at = this.#states.length - 1; at >= this.#acknowledged; at--) {
       const state = this.#states[at] as State;
       if (state.base !== before.base || covered(state) !== covered(before)) break;
@@ -118,12 +119,12 @@ export class Model {
   /** Installs a snapshot atomically, possibly with a truncation and a new hard state. */
   #takeOver(index: number): StorageWrite {
     const { stored, ...snapshot } = this.#draft(index);
-    const { rows } = this.#now;
+    const { entries } = this.#now;
     const isCut = this.#random.next() < 0.5;
-    const change = { snapshots: [snapshot], base: index, rows: isCut ? rows.slice(0, index + 1) : rows };
-    const head = this.#random.next() < 0.5 ? this.#newHead(change) : null;
-    if (head === null) this.#push(change);
-    return { ...NO_CHANGE, head, snapshot: stored, isForeign: true, cutFrom: isCut ? index + 1 : 0 };
+    const change = { snapshots: [snapshot], base: index, entries: isCut ? entries.slice(0, index + 1) : entries };
+    const hardState = this.#random.next() < 0.5 ? this.#newHead(change) : null;
+    if (hardState === null) this.#push(change);
+    return { ...NO_CHANGE, hardState, snapshot: stored, isInstalled: true, truncateFrom: isCut ? index + 1 : 0 };
   }
 
   /** Adopts the recovered state. @throws Error if it is none of the possible states. */
@@ -143,27 +144,27 @@ export class Model {
   }
 }
 
-function isState({ head, snapshot, rows }: StoredState, state: State): boolean {
-  if ((head?.[0] ?? 0) !== state.head) return false;
+function isState({ hardState, snapshot, entries }: StoredState, state: State): boolean {
+  if ((hardState?.[0] ?? 0) !== state.hardState) return false;
   const base = snapshot?.index ?? 0;
   if (base < state.base) return false;
   if (snapshot !== null) {
     const text = Buffer.concat(snapshot.data.parts).toString("latin1");
-    if (snapshot.about[0] !== text.length) return false;
+    if (snapshot.metadata[0] !== text.length) return false;
     if (!state.snapshots.some((known) => known.index === base && known.text === text)) return false;
   }
-  for (let i = 0; i < Math.max(rows.length, state.rows.length - base - 1); i++) {
-    if (numberOf(rows[i]) !== state.rows[base + 1 + i]) return false;
+  for (let i = 0; i < Math.max(entries.length, state.entries.length - base - 1); i++) {
+    if (numberOf(entries[i]) !== state.entries[base + 1 + i]) return false;
   }
   return true;
 }
 
-function describeStored({ head, snapshot, rows }: StoredState): string {
-  const numbers = rows.map((row) => numberOf(row) ?? "-").join(" ");
-  return `head ${String(head?.[0])} snapshot ${snapshot?.index ?? 0} rows ${numbers}`;
+function describeStored({ hardState, snapshot, entries }: StoredState): string {
+  const numbers = entries.map((row) => numberOf(row) ?? "-").join(" ");
+  return `head ${String(hardState?.[0])} snapshot ${snapshot?.index ?? 0} rows ${numbers}`;
 }
 
-function describeState({ head, rows, snapshots, base }: State): string {
-  const numbers = rows.map((number) => number ?? "-").join(" ");
-  return `head ${head} snapshots ${snapshots.map(({ index }) => index).join(" ")} from ${base} rows ${numbers}`;
+function describeState({ hardState, entries, snapshots, base }: State): string {
+  const numbers = entries.map((number) => number ?? "-").join(" ");
+  return `head ${hardState} snapshots ${snapshots.map(({ index }) => index).join(" ")} from ${base} rows ${numbers}`;
 }

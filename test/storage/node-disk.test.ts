@@ -57,8 +57,8 @@ async function startHolder(script: string, dir: string): Promise<{ child: ChildP
 
 function append(storage: DurableStorage, firstIndex: number, bytes: number): Promise<void> {
   return new Promise((resolve, reject) => {
-    const rows = [[firstIndex, Buffer.alloc(bytes)]];
-    storage.write({ ...NO_CHANGE, firstIndex, rows }, (error) => (error === null ? resolve() : reject(error)));
+    const entries = [[firstIndex, Buffer.alloc(bytes)]];
+    storage.write({ ...NO_CHANGE, firstIndex, entries }, (error) => (error === null ? resolve() : reject(error)));
   });
 }
 
@@ -72,7 +72,7 @@ describe("the real disk", () => {
       expect(formatInspection(await inspect(dir))).toContain("usable: entries 1-20");
     }
     await using again = await openStorage({ dir });
-    expect(again.load().rows.map((row) => row?.[0])).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
+    expect(again.load().entries.map((row) => row?.[0])).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
   });
 
   test("preallocated zeros are neither data nor corruption", async () => {
@@ -85,7 +85,7 @@ describe("the real disk", () => {
     for (let life = 1; life <= 3; life++) {
       await using next = await openStorage({ dir: copy });
       expect(next.recovery.cut).toBeNull();
-      expect(next.load().rows.map((row) => (row as [number, Uint8Array])[1].length)).toEqual(
+      expect(next.load().entries.map((row) => (row as [number, Uint8Array])[1].length)).toEqual(
         Array.from({ length: 49 + life }, (_, i) => (i < 50 ? (i + 1) * 97 : 10)),
       );
       await append(next, 50 + life, 10);
@@ -119,7 +119,7 @@ describe("the real disk", () => {
       await once(child, "exit");
     }
     await using storage = await openStorage({ dir });
-    expect(storage.load().rows).toHaveLength(3);
+    expect(storage.load().entries).toHaveLength(3);
     expect(readdirSync(dir).filter((name) => name.endsWith(".sock"))).toHaveLength(1);
   });
 });

@@ -39,7 +39,7 @@ test(
           apply(log, at, structuredClone(item));
           expect(persister.readState()).toEqual(before);
           persister.save(state);
-          expect([...(persister.load().head![0] as Uint8Array)]).toEqual([...encode(state)]);
+          expect([...(persister.load().hardState![0] as Uint8Array)]).toEqual([...encode(state)]);
           expect(persister.raftStateSize()).toBe(persister.copy().raftStateSize());
         }
       }),

@@ -17,9 +17,9 @@ async function filled(runtime: Runtime, snapshotBytes: number, sizes: number[], 
   const write = (change: Partial<StorageWrite>) =>
     new Promise((resolve) => storage.write({ ...NO_CHANGE, ...change }, resolve));
   const data = new SnapshotBlob([bytesOf(snapshotBytes)]);
-  await write({ snapshot: { index: 1, about: [], data }, isForeign: true });
+  await write({ snapshot: { index: 1, metadata: [], data }, isInstalled: true });
   data.release();
-  for (const [i, size] of sizes.entries()) await write({ firstIndex: 2 + i, rows: [[new Uint8Array(size)]] });
+  for (const [i, size] of sizes.entries()) await write({ firstIndex: 2 + i, entries: [[new Uint8Array(size)]] });
   const pathOf = (kind: string) => `/d/${disk.names("/d").find((name) => name.startsWith(kind))}`;
   return { disk, storage, data, write, pathOf };
 }
@@ -34,7 +34,7 @@ test.each(["snapshot", "wal"])("a scrub finds each flipped bit of a %s that woul
       await storage.scrub(noPause);
       await storage.close();
       const again = await openStorage({ dir: "/d", disk: disk.mount(), runtime }).catch(() => null);
-      const isHarmless = again?.load().rows.length === 2;
+      const isHarmless = again?.load().entries.length === 2;
       expect(storage.stats().damagedFiles, `byte ${position}`).toBe(isHarmless ? 0 : 1);
       found += storage.stats().damagedFiles;
     }
@@ -82,7 +82,7 @@ test("files that are compacted during a scrub do not count as damaged", () =>
     let reads = 0;
     await storage.scrub(async () => {
       if (++reads !== 2) return;
-      await write({ snapshot: { index: 5, about: [], data: new SnapshotBlob([bytesOf(1)]) } });
+      await write({ snapshot: { index: 5, metadata: [], data: new SnapshotBlob([bytesOf(1)]) } });
       await runtime.clock.sleep(10);
     });
     expect(storage.stats()).toMatchObject({ segments: 1, damagedFilesFound: 0 });
@@ -108,11 +108,11 @@ test("any range of a snapshot is read right, or refused if one of its blocks is 
 test("a scrub leaves no damage in a segment that was closed after the snapshot that covers it", () =>
   simulate({ seed: SEED }, async (runtime) => {
     const { disk, storage, write, pathOf } = await filled(runtime, 1, [1000], { segmentBytes: 4096 });
-    await write({ snapshot: { index: 2, about: [], data: new SnapshotBlob([bytesOf(1)]) } });
+    await write({ snapshot: { index: 2, metadata: [], data: new SnapshotBlob([bytesOf(1)]) } });
     await runtime.clock.sleep(10);
-    await write({ firstIndex: 3, rows: [["kept"]] });
+    await write({ firstIndex: 3, entries: [["kept"]] });
     disk.flipBit(pathOf("wal"), 500, 0);
     await storage.scrub(noPause);
     await storage.close();
-    expect((await openStorage({ dir: "/d", disk: disk.mount(), runtime })).load().rows).toEqual([["kept"]]);
+    expect((await openStorage({ dir: "/d", disk: disk.mount(), runtime })).load().entries).toEqual([["kept"]]);
   }));

@@ -46,11 +46,11 @@ function refusing(disk: Disk, refusal: (step: Step) => string | null): Disk {
 const rows = (index: number): StorageWrite => ({
   ...NO_CHANGE,
   firstIndex: index,
-  rows: [[1, 0, Buffer.alloc(600, index)]],
+  entries: [[1, 0, Buffer.alloc(600, index)]],
 });
 const snapshot = (index: number): StorageWrite["snapshot"] => ({
   index,
-  about: [1],
+  metadata: [1],
   data: new SnapshotBlob([Buffer.alloc(100, index)]),
 });
 
@@ -58,12 +58,12 @@ const snapshot = (index: number): StorageWrite["snapshot"] => ({
 async function live(storage: DurableStorage, onSaved = (_index: number): unknown => null): Promise<void> {
   const save = async (write: StorageWrite): Promise<void> => {
     await saveTo(storage, write);
-    if (write.rows.length > 0) onSaved(write.firstIndex);
+    if (write.entries.length > 0) onSaved(write.firstIndex);
   };
   for (let index = 1; index <= 5; index++) await save(rows(index));
   await save({ ...NO_CHANGE, snapshot: snapshot(4) });
   await save(rows(6));
-  await save({ ...NO_CHANGE, snapshot: snapshot(20), isForeign: true, cutFrom: 21 });
+  await save({ ...NO_CHANGE, snapshot: snapshot(20), isInstalled: true, truncateFrom: 21 });
   for (let index = 21; index <= 23; index++) await save(rows(index));
 }
 
@@ -90,7 +90,7 @@ describe.each(Object.entries(SHORTAGES))("a shortage at %s", (step, codes) => {
         disk.losePower();
         const found = (await open()).load();
         expect(found.snapshot?.index).toBe(20);
-        expect(found.rows).toHaveLength(3);
+        expect(found.entries).toHaveLength(3);
       });
     }
     expect(refusals).toBeGreaterThan(2);
@@ -133,7 +133,7 @@ describe.each(["once", "from then on"])("a full disk that fails %s", (duration) 
       // The same process opens the directory again, so `close` must have released the lock.
       isOpen = false;
       const found = (await open()).load();
-      expect((found.snapshot?.index ?? 0) + found.rows.length).toBeGreaterThanOrEqual(savedIndex);
+      expect((found.snapshot?.index ?? 0) + found.entries.length).toBeGreaterThanOrEqual(savedIndex);
       return failed;
     });
 

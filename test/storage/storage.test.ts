@@ -21,7 +21,7 @@ describe("durable storage", () => {
       expect(data.at(0, 3)).toBeNull();
       expect(await data.read(0, 3)).toEqual(Uint8Array.of(1, 2, 3));
       await new Promise<void>((resolve) => {
-        watched.write(change({ snapshot: { index: 2, about: [1], data } }), () => resolve());
+        watched.write(change({ snapshot: { index: 2, metadata: [1], data } }), () => resolve());
       });
       expect(writes).toBe(1);
       await storage.close();
@@ -41,7 +41,7 @@ describe("durable storage", () => {
         yield Uint8Array.of(2);
       };
       const taken = storage.take!(2, pieces());
-      await save(storage, change({ isForeign: true, snapshot: snapshotAt(5) }));
+      await save(storage, change({ isInstalled: true, snapshot: snapshotAt(5) }));
       finish();
       await taken;
       const snapshots = world.machine.names("/data").filter((name) => name.startsWith("snapshot-"));
@@ -52,17 +52,17 @@ describe("durable storage", () => {
   test("stores entries by index, the hard state and the snapshot", () =>
     inWorld(async (world) => {
       const storage = await world.open();
-      expect(storage.load()).toEqual({ head: null, snapshot: null, rows: [] });
-      await save(storage, { ...write(1, "a", "b", "c"), head: [1, 2] });
-      await save(storage, { ...write(2, "B", "C", "D"), cutFrom: 2 });
+      expect(storage.load()).toEqual({ hardState: null, snapshot: null, entries: [] });
+      await save(storage, { ...write(1, "a", "b", "c"), hardState: [1, 2] });
+      await save(storage, { ...write(2, "B", "C", "D"), truncateFrom: 2 });
       await save(storage, write(7, "G"));
       await save(storage, write(3, "c"));
       await save(storage, change({ snapshot: snapshotAt(2) }));
       await storage.close();
       const again = await world.reopen();
-      expect(again.load().head).toEqual([1, 2]);
+      expect(again.load().hardState).toEqual([1, 2]);
       expect(texts(again)).toEqual(["c", "D", "-", "-", "G"]);
-      expect(again.load().snapshot).toMatchObject({ index: 2, about: [1] });
+      expect(again.load().snapshot).toMatchObject({ index: 2, metadata: [1] });
       expect(Uint8Array.from(Buffer.concat(again.load().snapshot!.data.parts))).toEqual(new Uint8Array(10).fill(2));
       expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false });
     }));
@@ -71,10 +71,10 @@ describe("durable storage", () => {
     inWorld(async (world) => {
       const storage = await world.open();
       await save(storage, write(1, "a", "b", "c", "d"));
-      await save(storage, change({ snapshot: snapshotAt(3), isForeign: true }));
+      await save(storage, change({ snapshot: snapshotAt(3), isInstalled: true }));
       expect(texts(await world.reopen())).toEqual(["d"]);
       const again = await world.reopen();
-      await save(again, change({ snapshot: snapshotAt(10), isForeign: true, cutFrom: 11 }));
+      await save(again, change({ snapshot: snapshotAt(10), isInstalled: true, truncateFrom: 11 }));
       await save(again, write(11, "k"));
       const last = await world.reopen();
       expect(last.load().snapshot?.index).toBe(10);
@@ -226,13 +226,13 @@ describe("corruption", () => {
       await threeRecords(world);
       const image = Buffer.from(await world.machine.mount().read(SEGMENT));
       const storage = await world.open();
-      await save(storage, change({ firstIndex: 4, rows: [[1, Buffer.concat([image, image.subarray(3)])]] }));
+      await save(storage, change({ firstIndex: 4, entries: [[1, Buffer.concat([image, image.subarray(3)])]] }));
       const end = (await world.machine.mount().read(SEGMENT)).length;
       world.machine.flipBit(SEGMENT, end - 10, 0);
       world.machine.killProcess();
       const again = await world.open();
       expect(again.recovery.cut).not.toBeNull();
-      expect(again.load().rows).toHaveLength(3);
+      expect(again.load().entries).toHaveLength(3);
     }));
 
   type Harm = (world: World, segments: string[], snapshots: string[]) => unknown;
@@ -254,7 +254,7 @@ describe("corruption", () => {
       /the log ends with 30, before its snapshot at 50/,
       async (world) => {
         const other = await world.open({ dir: "/other" });
-        await save(other, change({ snapshot: snapshotAt(50), isForeign: true }));
+        await save(other, change({ snapshot: snapshotAt(50), isInstalled: true }));
         const disk = world.machine.mount();
         const file = await disk.open("/data/snapshot-0000000000000050.data", "create");
         await file.write(await disk.read("/other/snapshot-0000000000000050.data"), 0);
@@ -347,7 +347,7 @@ describe("disk errors", () => {
       world.machine.faults.capacityBytes = Infinity;
       const again = await world.reopen();
       expect(again.load()).toMatchObject({ snapshot: null });
-      expect(again.load().rows).toHaveLength(5);
+      expect(again.load().entries).toHaveLength(5);
     }));
 
   test("a failed sync is fatal: pending and later writes fail with one error, and no sync follows", () =>
@@ -374,16 +374,16 @@ describe("inspect", () => {
   test("shows segments, terms, snapshot and the first bad record, and changes nothing", () =>
     inWorld(async (world) => {
       const storage = await world.open();
-      const rows = [2, 3].map((term) => [term, Buffer.from("x")]);
-      await save(storage, change({ head: [3, 1], firstIndex: 1, rows }));
+      const entries = [2, 3].map((term) => [term, Buffer.from("x")]);
+      await save(storage, change({ hardState: [3, 1], firstIndex: 1, entries }));
       await save(storage, write(3, "c"));
       await save(storage, change({ snapshot: snapshotAt(1) }));
       await storage.close();
       const disk = world.machine.mount();
       const before = await disk.read(SEGMENT);
-      const head = ([term, vote]: Row): string => `term ${String(term)}, vote for ${String(vote)}`;
-      const report = await inspect("/data", disk, { engine: "raft", term: "term", head });
-      expect(report.state).toMatchObject({ head: "term 3, vote for 1", firstIndex: 2, lastIndex: 3 });
+      const hardState = ([term, vote]: Row): string => `term ${String(term)}, vote for ${String(vote)}`;
+      const report = await inspect("/data", disk, { engine: "raft", term: "term", hardState });
+      expect(report.state).toMatchObject({ hardState: "term 3, vote for 1", firstIndex: 2, lastIndex: 3 });
       expect(report.problem).toBeNull();
       expect(formatInspection(report).split("\n")).toEqual([
         "data directory /data, engine raft",

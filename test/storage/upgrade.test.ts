@@ -16,10 +16,10 @@ function record(kind: number, chosen: number, ...numbers: [number, number, numbe
 }
 
 test("a Raft vote is converted from a list index to a node id", () => {
-  const old = { snapshot: null, rows: [] };
-  expect(engines.raft.upgrade({ ...old, head: [7, 0] }, IDS).head).toEqual([7, 3]);
-  expect(engines.raft.upgrade({ ...old, head: [7, null] }, IDS).head).toEqual([7, null]);
-  expect(engines.raft.upgrade({ ...old, head: null }, IDS).head).toEqual([0, null]);
+  const old = { snapshot: null, entries: [] };
+  expect(engines.raft.upgrade({ ...old, hardState: [7, 0] }, IDS).hardState).toEqual([7, 3]);
+  expect(engines.raft.upgrade({ ...old, hardState: [7, null] }, IDS).hardState).toEqual([7, null]);
+  expect(engines.raft.upgrade({ ...old, hardState: null }, IDS).hardState).toEqual([0, null]);
 });
 
 test("Paxos ballots get the proposer's id in the promise, in votes and in authors", () => {
@@ -28,9 +28,9 @@ test("Paxos ballots get the proposer's id in the promise, in votes and in author
     [4, 0, record(2, 1, 1, 1, 4)],
     [8, 0, record(0, 1, 2, 8, 4)],
   ];
-  const snapshot = { index: 1, about: [4], data: new SnapshotBlob([new Uint8Array(1)]) };
-  const { head, ...rest } = engines.paxos.upgrade({ head: [8, null], snapshot, rows }, IDS);
-  expect(head).toEqual([200_009, 9, 1]);
-  expect(rest.snapshot).toMatchObject({ index: 1, about: [100_005] });
-  expect(rest.rows).toEqual([[200_009, 100_005, EntryType.command, Buffer.from([0])]]);
+  const snapshot = { index: 1, metadata: [4], data: new SnapshotBlob([new Uint8Array(1)]) };
+  const { hardState, ...rest } = engines.paxos.upgrade({ hardState: [8, null], snapshot, entries: rows }, IDS);
+  expect(hardState).toEqual([200_009, 9, 1]);
+  expect(rest.snapshot).toMatchObject({ index: 1, metadata: [100_005] });
+  expect(rest.entries).toEqual([[200_009, 100_005, EntryType.command, Buffer.from([0])]]);
 });

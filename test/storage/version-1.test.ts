@@ -26,10 +26,10 @@ async function putOldFiles(machine: SimDisk): Promise<void> {
 }
 
 /** An engine's upgrade may move entries to other indices than they had in version 0.1. */
-const upgrade = ({ head, snapshot, rows }: StoredState): StoredState => ({
-  head,
+const upgrade = ({ hardState, snapshot, entries: rows }: StoredState): StoredState => ({
+  hardState,
   snapshot: snapshot && { ...snapshot, index: snapshot.index - 10 },
-  rows,
+  entries: rows,
 });
 
 const open = (machine: SimDisk, runtime: SimRuntime): Promise<DurableStorage> =>
@@ -37,9 +37,9 @@ const open = (machine: SimDisk, runtime: SimRuntime): Promise<DurableStorage> =>
 
 const textOf = (bytes: unknown): string => Buffer.from(bytes as Uint8Array).toString();
 
-function expectContent({ head, snapshot, rows }: StoredState): void {
-  expect(head).toEqual([3, 0]);
-  expect(snapshot).toMatchObject({ index: 14, about: [2] });
+function expectContent({ hardState, snapshot, entries: rows }: StoredState): void {
+  expect(hardState).toEqual([3, 0]);
+  expect(snapshot).toMatchObject({ index: 14, metadata: [2] });
   expect(textOf(snapshot?.data.parts[0])).toBe("own");
   const found = rows.map((row) => [row?.[0], row?.[1], textOf(row?.[2]).replaceAll(".", "")]);
   const entries = [25, 26, 27, 28, 29, 30, 31, 32, 33, 34].map((i) =>

@@ -14,10 +14,10 @@ export const SEGMENT = "/data/wal-0000000000000001.log";
 
 export const change = (fields: Partial<StorageWrite>): StorageWrite => ({ ...NO_CHANGE, ...fields });
 export const write = (firstIndex: number, ...texts: string[]): StorageWrite =>
-  change({ firstIndex, rows: texts.map((text) => [1, Buffer.from(text)]) });
+  change({ firstIndex, entries: texts.map((text) => [1, Buffer.from(text)]) });
 export const snapshotAt = (index: number, bytes = 10) => ({
   index,
-  about: [1],
+  metadata: [1],
   data: new SnapshotBlob([Buffer.alloc(bytes, index)]),
 });
 
@@ -29,7 +29,7 @@ export function save(storage: DurableStorage, made: StorageWrite): Promise<void>
 
 /** Of the rows; "-": there is none. */
 export const texts = (storage: DurableStorage): string[] =>
-  Array.from(storage.load().rows, (row) => (row === undefined ? "-" : Buffer.from(row[1] as Uint8Array).toString()));
+  Array.from(storage.load().entries, (row) => (row === undefined ? "-" : Buffer.from(row[1] as Uint8Array).toString()));
 
 export class World {
   readonly machine: SimDisk;

@@ -80,7 +80,7 @@ export async function kindsInLog(directory: string): Promise<number[]> {
 }
 
 /** Returns the service's entries by their indexes. */
-export function entriesIn({ snapshot, rows }: StoredState): Map<number, Entry<Command>> {
+export function entriesIn({ snapshot, entries: rows }: StoredState): Map<number, Entry<Command>> {
   const entries = new Map<number, Entry<Command>>();
   for (const [i, row] of rows.entries()) {
     const [type, payload] = row?.slice(-2) ?? [];

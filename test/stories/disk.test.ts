@@ -211,8 +211,8 @@ test(
       const rows = cluster
         .disk(0)
         .load()
-        .rows.slice(i, i + 1);
-      disk.save({ head: i === 0 ? [1, 0] : null, firstIndex: i + 1, rows });
+        .entries.slice(i, i + 1);
+      disk.save({ hardState: i === 0 ? [1, 0] : null, firstIndex: i + 1, entries: rows });
       await disk.settled();
     }
     cluster.expectCommitIndex(0, 3);

@@ -131,7 +131,7 @@ test("a crash at any step of installing a snapshot leaves the old state or the n
         await story.settled();
         // The snapshot replaces all of them. Power is lost after the given number of disk operations.
         story.disk.endPowerAfter(steps);
-        const install = story.save({ snapshot: snapshotAt(3, "abc", 2), isForeign: true, cutFrom: 4 });
+        const install = story.save({ snapshot: snapshotAt(3, "abc", 2), isInstalled: true, truncateFrom: 4 });
         await story.settled();
         story.disk.losePower(() => survives, survives);
         await story.start();
@@ -139,8 +139,8 @@ test("a crash at any step of installing a snapshot leaves the old state or the n
         // there.
         const { snapshot } = story.storage.load();
         expect(story.found).toEqual(snapshot === null ? ["a", "b", "c", "d"] : []);
-        if (install.settled) expect(snapshot).toMatchObject({ index: 3, about: [2] });
-        story.save({ firstIndex: snapshot === null ? 5 : 4, rows: [row("next", 2)] });
+        if (install.settled) expect(snapshot).toMatchObject({ index: 3, metadata: [2] });
+        story.save({ firstIndex: snapshot === null ? 5 : 4, entries: [row("next", 2)] });
         await story.settled();
         story.disk.losePower(() => false, false);
         await story.start();
@@ -168,8 +168,8 @@ test("two snapshots arrive in quick succession, before either is durable", () =>
   for (let kept = 0; kept <= story.heldWrites(0).length; kept++) {
     const disk = story.disk(0).copy();
     for (const held of story.heldWrites(0).slice(0, kept)) disk.write(held, () => {});
-    const { snapshot, rows } = disk.load();
-    expect((snapshot?.index ?? 0) + rows.length).toBe([0, 3, 4, 4, 4][kept]);
+    const { snapshot, entries } = disk.load();
+    expect((snapshot?.index ?? 0) + entries.length).toBe([0, 3, 4, 4, 4][kept]);
   }
   // When all are done, it has the second snapshot, and the entry behind it.
   story.releaseDisk(0);

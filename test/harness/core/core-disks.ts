@@ -29,10 +29,14 @@ export function formatDisk(disk: Persister, content: Disk): StorageWrite {
   const firstIndex = (snapshot?.index ?? 0) + 1;
   const entries = prepared.get(log) ?? log.map((entryTerm, i) => entryOf(firstIndex + i, entryTerm));
   prepared.set(log, entries);
-  const head = [term ?? entries.at(-1)?.term ?? snapshot?.term ?? 0, votedFor];
+  const hardState = [term ?? entries.at(-1)?.term ?? snapshot?.term ?? 0, votedFor];
   // The snapshot has no member list, as in version 0.1, so the cluster's members apply.
-  const stored = snapshot && { index: snapshot.index, about: [snapshot.term], data: new SnapshotBlob([snapshot.data]) };
-  const write = { ...NO_CHANGE, head, snapshot: stored, isForeign: true, firstIndex, rows: entries };
+  const stored = snapshot && {
+    index: snapshot.index,
+    metadata: [snapshot.term],
+    data: new SnapshotBlob([snapshot.data]),
+  };
+  const write = { ...NO_CHANGE, hardState, snapshot: stored, isInstalled: true, firstIndex, entries };
   disk.write(write, () => {});
   return write;
 }

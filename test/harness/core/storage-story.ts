@@ -49,12 +49,12 @@ export class StorageStory {
   }
 
   append(firstIndex: number, ...texts: string[]): { settled: boolean; error?: unknown } {
-    return this.save({ firstIndex, rows: texts.map((text) => row(text)) });
+    return this.save({ firstIndex, entries: texts.map((text) => row(text)) });
   }
 
   /** The entries that the last start has found. */
   get found(): string[] {
-    return this.storage.load().rows.map((each) => Buffer.from(each?.[2] as Uint8Array).toString());
+    return this.storage.load().entries.map((each) => Buffer.from(each?.[2] as Uint8Array).toString());
   }
 }
 
@@ -62,7 +62,7 @@ export class StorageStory {
 export const row = (text: string, term = 1): Row => [term, 0, Buffer.from(text)];
 export const snapshotAt = (index: number, text: string, term = 1): StoredSnapshot => ({
   index,
-  about: [term],
+  metadata: [term],
   data: new SnapshotBlob([Buffer.from(text)]),
 });
 

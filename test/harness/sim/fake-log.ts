@@ -111,7 +111,7 @@ export function rsmOn<E, R>(
   options: Partial<ServerOptions> & { readonly snapshot?: Uint8Array | null },
 ): Rsm<E, R> {
   const { snapshot = null, ...rest } = options;
-  const stored = snapshot && { index: 1, about: [1], data: new SnapshotBlob([snapshot]) };
+  const stored = snapshot && { index: 1, metadata: [1], data: new SnapshotBlob([snapshot]) };
   const persister = { load: () => ({ ...EMPTY, snapshot: stored }) };
   const engine = (): FakeLog => log;
   return new Rsm(machine, { maxRaftState: -1, ...rest, persister, engine } as unknown as ServerOptions);

@@ -48,8 +48,8 @@ export async function backupOfDisk(
   const { runtime } = cluster;
   for (const [name, kind] of Object.entries(kinds)) {
     const storage = await openStorage({ dir: `/data/node-${id}/${name}`, disk, runtime });
-    const { snapshot, rows } = storage.load();
-    const term = (snapshot?.about[0] as number | undefined) ?? 0;
+    const { snapshot, entries: rows } = storage.load();
+    const term = (snapshot?.metadata[0] as number | undefined) ?? 0;
     parts.push({ type: "group", group: { name, kind, index: snapshot?.index ?? 0, term } });
     if (snapshot !== null) parts.push({ type: "snapshot", bytes: await snapshot.data.read(0, snapshot.data.length) });
     parts.push({ type: "entries", entries: rows.map((row) => row?.slice(-3) as unknown as BackupEntry) });

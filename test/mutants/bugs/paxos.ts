@@ -50,7 +50,7 @@ const phase1: readonly Mutant[] = [
       [
         PAXOS_STATE,
         "    super(options, (snapshot, promised) => {\n",
-        "    const last = Math.max(0, ...rows.map((row) => (row?.[0] as number) ?? 0));\n    super({ ...options, stored: { ...options.stored, head: [last, null, 0] } }, (snapshot, promised) => {\n",
+        "    const last = Math.max(0, ...rows.map((row) => (row?.[0] as number) ?? 0));\n    super({ ...options, stored: { ...options.stored, hardState: [last, null, 0] } }, (snapshot, promised) => {\n",
       ],
     ],
     scripts: acceptor,

@@ -196,7 +196,7 @@ export const regressionMutants: readonly Mutant[] = [
       [
         "storage/storage.ts",
         "await this.#append(writes, Infinity, snapshot.index);",
-        "await this.#append(writes.map((each) => ({ ...each, head: null })), Infinity, snapshot.index);",
+        "await this.#append(writes.map((each) => ({ ...each, hardState: null })), Infinity, snapshot.index);",
       ],
     ],
     scripts: ["test/storage/foreign-snapshots.test.ts"],

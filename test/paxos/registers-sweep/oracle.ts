@@ -83,8 +83,8 @@ export class Oracle {
   // ---- acceptors ----------------------------------------------------------------------------------------------------
 
   /** A write was acknowledged by the storage. */
-  durable(acceptor: number, { rows }: StorageWrite): void {
-    for (const row of rows) this.#apply(acceptor, this.#memories[acceptor] as Memory, decodeRow(row as Row), true);
+  durable(acceptor: number, { entries }: StorageWrite): void {
+    for (const row of entries) this.#apply(acceptor, this.#memories[acceptor] as Memory, decodeRow(row as Row), true);
   }
 
   #apply(acceptor: number, { registers, floors }: Memory, record: JournalRecord, isNew: boolean): void {
@@ -135,7 +135,7 @@ export class Oracle {
   }
 
   /** Checks a restarted acceptor's state: all acknowledged writes, and possibly those that were in flight. */
-  recovered(acceptor: number, { snapshot, rows }: StoredState): void {
+  recovered(acceptor: number, { snapshot, entries }: StoredState): void {
     const before = this.#memories[acceptor] as Memory;
     const found: Memory = { registers: new Map(), floors: new Map() };
     for (const { key, trimmedBelow, registers } of snapshot === null
@@ -146,7 +146,7 @@ export class Oracle {
         found.registers.set(nameOf(key, version), { lastBallot, votedBallot, value: textOf(votedValue) });
       }
     }
-    for (const row of rows) this.#apply(acceptor, found, decodeRow(row as Row), true);
+    for (const row of entries) this.#apply(acceptor, found, decodeRow(row as Row), true);
     this.#memories[acceptor] = found;
     for (const [key, floor] of before.floors) {
       this.#check((found.floors.get(key) ?? 0) >= floor, "what was durable comes back", () => `the floor of ${key}`);

@@ -62,9 +62,9 @@ export function entriesText(firstIndex: number, entries: readonly Entry[]): stri
 /** What a write changes on the disk, where the log reached up to `lastIndex` before. */
 export function writeText(write: PersistEffect, lastIndex: number, name: NameOf): string {
   const parts: string[] = [];
-  const { head, snapshot, firstIndex, rows } = write;
-  if (head !== null) {
-    const [term, vote] = head as [number, number | null];
+  const { hardState, snapshot, firstIndex, entries: rows } = write;
+  if (hardState !== null) {
+    const [term, vote] = hardState as [number, number | null];
     parts.push(`term ${term}, ${vote === null ? "no vote" : `vote ${name(vote)}`}`);
   }
   if (snapshot !== null) parts.push(`a snapshot up to entry ${snapshot.index}`);
@@ -91,7 +91,7 @@ export function logsPicture(servers: readonly { name: string; core: RaftCore | n
     const base = core?.state.log.lastIncludedIndex ?? stored.snapshot?.index ?? 0;
     const terms: number[] = [];
     if (core === null) {
-      terms.push(...stored.rows.map((row) => entryOf(row).term));
+      terms.push(...stored.entries.map((row) => entryOf(row).term));
     } else {
       for (let i = base + 1; i <= core.state.log.lastIndex; i++) terms.push(core.state.log.termAt(i)!);
     }
@@ -102,7 +102,7 @@ export function logsPicture(servers: readonly { name: string; core: RaftCore | n
       return `${cell}${isDurable ? "" : "?"}${i + 1 === commitIndex ? "|" : ""}`;
     });
     const role = core === null ? "down" : core.state.role;
-    const term = core?.state.term ?? String(stored.head?.[0] ?? 0);
+    const term = core?.state.term ?? String(stored.hardState?.[0] ?? 0);
     return { head: [name, role, `term ${term}`], cells: marked };
   });
   const widths = [0, 1, 2].map((column) =>
@@ -128,8 +128,8 @@ function figures(cell: string): number {
 /** What would be there after a restart. */
 export function diskText(disk: Persister, name: NameOf): string {
   const stored = disk.load();
-  const [term, votedFor] = (stored.head ?? [0, null]) as [number, number | null];
-  const entries = stored.rows.map(entryOf);
+  const [term, votedFor] = (stored.hardState ?? [0, null]) as [number, number | null];
+  const entries = stored.entries.map(entryOf);
   const vote = votedFor === null ? "no vote" : `vote ${name(votedFor)}`;
   const log = entries.length === 0 ? "no entries" : entriesText(1, entries);
   return `term ${term}, ${vote}, ${log}`;

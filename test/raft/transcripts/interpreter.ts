@@ -347,7 +347,7 @@ export class Interpreter {
 
   #persist(n: number, effect: Effect & { type: "persist" }): void {
     const lastIndex = this.#lastIndices[n]!;
-    if (effect.firstIndex > 0) this.#lastIndices[n] = effect.firstIndex + effect.rows.length - 1;
+    if (effect.firstIndex > 0) this.#lastIndices[n] = effect.firstIndex + effect.entries.length - 1;
     if (this.#voice === "states") return;
     const what = writeText(effect, lastIndex, this.#name);
     this.#say(`  ${this.#name(n)} writes ${what}`);

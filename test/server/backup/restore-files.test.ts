@@ -240,7 +240,7 @@ test(
     ];
     await restore(await backupOf(entries, "custom"), { ...TWO, runtime, disk });
     const storage = await openStorage({ dir: "/data/node-2/kv", runtime, disk });
-    expect(storage.load().rows.map((row) => row?.slice(0, 2))).toEqual([
+    expect(storage.load().entries.map((row) => row?.slice(0, 2))).toEqual([
       [5, EntryType.command],
       [5, EntryType.noop],
       [5, EntryType.command],

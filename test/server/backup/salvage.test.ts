@@ -130,8 +130,8 @@ test("a missing newest segment is reported, and the entries that it may have tru
   writeFileSync(join(dir, "node.json"), JSON.stringify({ format: 1, clusterId: "kvraft", groups: { kv: 2 } }));
   const storage = await openStorage({ dir: join(dir, "kv") });
   const ofTerm1 = [1, 0, Uint8Array.of(0)];
-  const snapshot = { index: 1, about: [2], data: new SnapshotBlob([Uint8Array.of(0)]) };
-  for (const change of [{ firstIndex: 1, rows: [ofTerm1, ofTerm1] }, { snapshot }]) {
+  const snapshot = { index: 1, metadata: [2], data: new SnapshotBlob([Uint8Array.of(0)]) };
+  for (const change of [{ firstIndex: 1, entries: [ofTerm1, ofTerm1] }, { snapshot }]) {
     await new Promise((resolve) => storage.write({ ...NO_CHANGE, ...change }, resolve));
   }
   await storage.close();
@@ -159,17 +159,17 @@ test.each([
     // Each segment gets two entries.
     for (let index = 1; index <= 8; index++) {
       const rows = [[index, new Uint8Array(3000)]];
-      await new Promise((resolve) => storage.write({ ...NO_CHANGE, firstIndex: index, rows }, resolve));
+      await new Promise((resolve) => storage.write({ ...NO_CHANGE, firstIndex: index, entries: rows }, resolve));
     }
     await storage.close();
     const pathOf = (name: string, number: number) => `/d/${name.replace("N", String(number).padStart(16, "0"))}`;
     if (snapshot) {
-      await writeSnapshot(directory, { index: snapshot, about: [], data: new SnapshotBlob([new Uint8Array(9)]) });
+      await writeSnapshot(directory, { index: snapshot, metadata: [], data: new SnapshotBlob([new Uint8Array(9)]) });
     }
     if (isSnapshotBad) disk.flipBit(pathOf("snapshot-N.data", snapshot), 35, 0);
     if (bad) disk.flipBit(pathOf("wal-N.log", Math.ceil(bad / 2)), bad % 2 === 1 ? 1000 : 5000, 0);
     if (missing) disk.lose(pathOf("wal-N.log", missing));
-    expect(salvage(await survey(directory, checksum)).rows.map(([index]) => index)).toEqual(expected);
+    expect(salvage(await survey(directory, checksum)).entries.map(([index]) => index)).toEqual(expected);
   }),
 );
 

@@ -137,7 +137,7 @@ describe("the check of an upgrade", () => {
       plan: { upgrades: [{ server: 2, atMs: 1000 }] },
       fail: (_: string, message: string) => violations.push(message),
     });
-    for (const server of machines.keys()) upgrades.started({ server, stored: { snapshot: null, rows: [[]] } });
+    for (const server of machines.keys()) upgrades.started({ server, stored: { snapshot: null, entries: [[]] } });
     for (const [i, entry] of entries.entries()) upgrades.applied({ server: 0, index: i + 1, entry });
     return violations;
   }

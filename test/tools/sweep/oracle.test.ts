@@ -52,7 +52,7 @@ class Story extends OracleStory<Oracle> {
 
   /** Server 0 is elected in `term` by its own vote and that of server 1. */
   elect(term: number, log: readonly number[] = []): this {
-    for (const server of [0, 1]) this.store(server, { head: [term, 0] });
+    for (const server of [0, 1]) this.store(server, { hardState: [term, 0] });
     this.grant(1, term, 0);
     return this.step(0, state(term, log, { role: "leader" }));
   }
@@ -69,7 +69,7 @@ class Story extends OracleStory<Oracle> {
   agree(count: number): this {
     const log = Array.from({ length: count }, () => 1);
     this.elect(1, log);
-    for (const server of [0, 1, 2]) this.store(server, { firstIndex: 1, rows: log.map((t, i) => entry(t, `${i}`)) });
+    for (const server of [0, 1, 2]) this.store(server, { firstIndex: 1, entries: log.map((t, i) => entry(t, `${i}`)) });
     return this.step(0, state(1, log, { role: "leader", commitIndex: count }));
   }
 }
@@ -80,7 +80,7 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
     "electionSafety",
     (story) => {
       story.elect(1);
-      story.store(2, { head: [1, 2] });
+      story.store(2, { hardState: [1, 2] });
       story.step(2, state(1, [], { role: "leader" }));
     },
   ],
@@ -88,7 +88,7 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
   [
     "oneVote",
     (story) => {
-      story.store(1, { head: [1, 0] }).grant(1, 1, 0);
+      story.store(1, { hardState: [1, 0] }).grant(1, 1, 0);
       story.grant(1, 1, 2);
     },
   ],
@@ -96,7 +96,7 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
     "leaderCompleteness",
     (story) => {
       story.agree(2);
-      for (const server of [1, 2]) story.store(server, { head: [2, 2] });
+      for (const server of [1, 2]) story.store(server, { hardState: [2, 2] });
       story.grant(1, 2, 2).step(2, state(2, [1], { role: "leader" }));
     },
   ],
@@ -104,22 +104,22 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
     "leaderCompleteness",
     (story) => {
       story.agree(2);
-      story.step(2, state(2, [1, 2])).write(2, { firstIndex: 2, rows: [entry(2)] });
+      story.step(2, state(2, [1, 2])).write(2, { firstIndex: 2, entries: [entry(2)] });
     },
   ],
   ["leaderAppendOnly", (story) => story.elect(1, [1, 1]).step(0, state(1, [1], { role: "leader" }))],
   [
     "logMatching",
     (story) => {
-      story.write(0, { firstIndex: 1, rows: [entry(1, "a")] });
-      story.write(1, { firstIndex: 1, rows: [entry(1, "b")] });
+      story.write(0, { firstIndex: 1, entries: [entry(1, "a")] });
+      story.write(1, { firstIndex: 1, entries: [entry(1, "b")] });
     },
   ],
   [
     "logMatching",
     (story) => {
-      story.step(0, state(2, [1, 2])).write(0, { firstIndex: 1, rows: [entry(1), entry(2)] });
-      story.step(1, state(2, [2, 2])).write(1, { firstIndex: 1, rows: [entry(2), entry(2)] });
+      story.step(0, state(2, [1, 2])).write(0, { firstIndex: 1, entries: [entry(1), entry(2)] });
+      story.step(1, state(2, [2, 2])).write(1, { firstIndex: 1, entries: [entry(2), entry(2)] });
     },
   ],
   ["stateMachineSafety", (story) => story.agree(1).apply(1, 1, 2)],
@@ -127,15 +127,15 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
   [
     "committedDurable",
     (story) => {
-      story.elect(1, [1]).store(0, { firstIndex: 1, rows: [entry(1)] });
+      story.elect(1, [1]).store(0, { firstIndex: 1, entries: [entry(1)] });
       story.step(0, state(1, [1], { role: "leader", commitIndex: 1 }));
     },
   ],
-  ["committedDurable", (story) => story.agree(2).store(1, { cutFrom: 2, firstIndex: 2 })],
+  ["committedDurable", (story) => story.agree(2).store(1, { truncateFrom: 2, firstIndex: 2 })],
   [
     "currentTermCommit",
     (story) => {
-      for (const server of [0, 1]) story.store(server, { firstIndex: 1, rows: [entry(1)] });
+      for (const server of [0, 1]) story.store(server, { firstIndex: 1, entries: [entry(1)] });
       story.elect(2, [1]).step(0, state(2, [1], { role: "leader", commitIndex: 1 }));
     },
   ],
@@ -149,12 +149,12 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
     },
   ],
   ["saidDurable", (story) => story.say(0, { type: "send", message: { type: "appendEntries", term: 1 } })],
-  ["saidDurable", (story) => story.store(1, { head: [1, null] }).grant(1, 1, 0)],
+  ["saidDurable", (story) => story.store(1, { hardState: [1, null] }).grant(1, 1, 0)],
   [
     "saidDurable",
     (story) => {
       const message = { type: "appendEntriesReply", term: 1, success: true, index: 1 };
-      story.store(1, { head: [1, null] }).say(1, { type: "reply", message }, state(1, [1]));
+      story.store(1, { hardState: [1, null] }).say(1, { type: "reply", message }, state(1, [1]));
     },
   ],
   ["termsGrow", (story) => story.step(0, state(2, [])).step(0, state(1, []))],
@@ -179,9 +179,9 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
   ],
   [
     "recovery",
-    (story) => story.store(0, { firstIndex: 1, rows: [entry(1), entry(1, "2")] }).start(0, { rows: [entry(1)] }),
+    (story) => story.store(0, { firstIndex: 1, entries: [entry(1), entry(1, "2")] }).start(0, { entries: [entry(1)] }),
   ],
-  ["recovery", (story) => story.store(0, { head: [1, 2] }).start(0, { head: [1, null] })],
+  ["recovery", (story) => story.store(0, { hardState: [1, 2] }).start(0, { hardState: [1, null] })],
   [
     "falseAlarm",
     (story) => {
@@ -192,8 +192,8 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
   [
     "diskOrder",
     (story) => {
-      story.write(0, { firstIndex: 1, rows: [entry(1)] });
-      story.durable(0, story.write(0, { firstIndex: 2, rows: [entry(1)] }));
+      story.write(0, { firstIndex: 1, entries: [entry(1)] });
+      story.durable(0, story.write(0, { firstIndex: 2, entries: [entry(1)] }));
     },
   ],
 ];
@@ -218,36 +218,36 @@ describe("the oracles", () => {
 
   test("a leader of an earlier term may make a server truncate entries that others have since committed", () => {
     const story = new Story().elect(1, [1]);
-    for (const server of [0, 1, 2]) story.store(server, { firstIndex: 1, rows: [entry(1)] });
+    for (const server of [0, 1, 2]) story.store(server, { firstIndex: 1, entries: [entry(1)] });
     story.elect(3, [1]);
-    for (const server of [0, 1]) story.store(server, { firstIndex: 2, rows: [entry(3)] });
+    for (const server of [0, 1]) story.store(server, { firstIndex: 2, entries: [entry(3)] });
     story.step(0, state(3, [1, 3], { role: "leader", commitIndex: 2 }));
-    story.store(2, { head: [2, null], cutFrom: 1, firstIndex: 1, rows: [entry(2)] });
+    story.store(2, { hardState: [2, null], truncateFrom: 1, firstIndex: 1, entries: [entry(2)] });
     expect(story.broken).toEqual([]);
-    story.store(1, { cutFrom: 2, firstIndex: 2 });
+    story.store(1, { truncateFrom: 2, firstIndex: 2 });
     expect(story.broken).toEqual(["committedDurable"]);
   });
 
   test("recovery may find a prefix of the writes in flight, and nothing else", () => {
     const begin = (): Story => {
-      const story = new Story().store(0, { firstIndex: 1, rows: [entry(1)] });
-      story.write(0, { head: [2, 1], firstIndex: 2, rows: [entry(2), entry(2, "3")] });
-      story.write(0, { cutFrom: 2, firstIndex: 2, rows: [entry(3)] });
+      const story = new Story().store(0, { firstIndex: 1, entries: [entry(1)] });
+      story.write(0, { hardState: [2, 1], firstIndex: 2, entries: [entry(2), entry(2, "3")] });
+      story.write(0, { truncateFrom: 2, firstIndex: 2, entries: [entry(3)] });
       return story;
     };
-    const head = [2, 1];
+    const hardState = [2, 1];
     const fine: Partial<StoredState>[] = [
-      { rows: [entry(1)] },
-      { head, rows: [entry(1), entry(2)] },
-      { head, rows: [entry(1), entry(2), entry(2, "3")] },
-      { head, rows: [entry(1), entry(3)] },
+      { entries: [entry(1)] },
+      { hardState, entries: [entry(1), entry(2)] },
+      { hardState, entries: [entry(1), entry(2), entry(2, "3")] },
+      { hardState, entries: [entry(1), entry(3)] },
     ];
     for (const stored of fine) expect(begin().start(0, stored).broken).toEqual([]);
     const wrong: Partial<StoredState>[] = [
-      { rows: [] },
-      { head, rows: [entry(1), entry(3), entry(3, "4")] },
-      { head, rows: [entry(1), entry(2), entry(3)] },
-      { head: [2, 2], rows: [entry(1)] },
+      { entries: [] },
+      { hardState, entries: [entry(1), entry(3), entry(3, "4")] },
+      { hardState, entries: [entry(1), entry(2), entry(3)] },
+      { hardState: [2, 2], entries: [entry(1)] },
     ];
     for (const stored of wrong) expect(begin().start(0, stored).broken[0]).toBe("recovery");
   });

@@ -10,7 +10,7 @@ import { OracleStory } from "../../harness/core/oracle-story.js";
 
 const value = (term: number, text = `v${term}`): Entry => makeEntry(term, 0, new TextEncoder().encode(text));
 const vote = (ballot: number, entry = value(ballot)): Row => [ballot, ...entry.toRow()];
-const promised = (ballot: number, chosen = 0) => ({ head: [ballot, ballot % 3, chosen] });
+const promised = (ballot: number, chosen = 0) => ({ hardState: [ballot, ballot % 3, chosen] });
 
 /** The part of a core's state that the oracle looks at. */
 function state(term: number, more: Partial<Record<keyof PaxosState, unknown>> = {}, votes: Record<number, Vote> = {}) {
@@ -38,7 +38,7 @@ class Story extends OracleStory<PaxosOracle> {
   }
 
   vote(server: number, instance: number, ballot: number, entry?: Entry): this {
-    return this.store(server, { firstIndex: instance, rows: [vote(ballot, entry)] });
+    return this.store(server, { firstIndex: instance, entries: [vote(ballot, entry)] });
   }
 
   step(server: number, now: PaxosState, input: PaxosInput = { type: "tick" }, effects: PaxosEffect[] = []): this {
@@ -116,15 +116,15 @@ describe("acceptors", () => {
     const story = new Story().store(0, promised(100_002)).start(0, promised(100_000));
     expect(story.broken).toEqual(["recovery", "promisesGrow"]);
     expect(chosen().start(0, promised(100_000)).broken).toContain("recovery");
-    expect(chosen().start(0, { ...promised(100_000), rows: [vote(100_000)] }).broken).toEqual([]);
+    expect(chosen().start(0, { ...promised(100_000), entries: [vote(100_000)] }).broken).toEqual([]);
   });
 
   test("keep the votes beyond a snapshot, and replace none by one of a lower ballot", () => {
-    const snapshot = { index: 1, about: [100_000], data: new SnapshotBlob([new Uint8Array(1)]) };
+    const snapshot = { index: 1, metadata: [100_000], data: new SnapshotBlob([new Uint8Array(1)]) };
     const story = (): Story => chosen().vote(0, 2, 100_000, value(100_000, "b")).store(0, { snapshot });
-    const kept = { ...promised(100_000), snapshot, rows: [vote(100_000, value(100_000, "b"))] };
+    const kept = { ...promised(100_000), snapshot, entries: [vote(100_000, value(100_000, "b"))] };
     expect(story().start(0, kept).broken).not.toContain("recovery");
-    expect(story().start(0, { ...kept, rows: [] }).broken).toContain("recovery");
+    expect(story().start(0, { ...kept, entries: [] }).broken).toContain("recovery");
     expect(story().vote(0, 2, 1, value(1)).broken).toContain("votesStay");
   });
 

@@ -68,7 +68,7 @@ export class BareOperator implements Operator, ClusterObserver {
   }
 
   writing({ write }: ClusterEventOf<"writing">): void {
-    for (const [i, row] of write.rows.entries()) {
+    for (const [i, row] of write.entries.entries()) {
       if (row === undefined) continue;
       // Raft stores an entry as [term, type, data], and Paxos puts a ballot in front.
       const type = fieldsOf(row).at(-2);

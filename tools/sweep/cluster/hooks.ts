@@ -70,7 +70,7 @@ export class HookWatch {
       ...((wanted.has("snapshot") || wanted.has("write")) && {
         writing: ({ server, write }: ClusterEventOf<"writing">) => {
           if (write.snapshot !== null) this.#reached("snapshot", server);
-          if (write.rows.length > 0) this.#reached("write", server);
+          if (write.entries.length > 0) this.#reached("write", server);
         },
       }),
     };

@@ -45,7 +45,7 @@ export class Upgrades implements ClusterObserver {
     if (this.#sim.cluster.machine(server).maxClusterVersion < finalClusterVersion(this.#sim.plan)) return;
     this.#pinned.delete(server);
     if (this.#sim.cluster.machine(server).isJoining) return;
-    this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
+    this.#mayBeNew ||= stored.snapshot === null && stored.entries.length === 0;
   }
 
   applied({ server, index, entry }: ClusterEventOf<"applied">): void {

@@ -2,7 +2,7 @@
 // rare state that the sweep ought to reach, such as two leaders at once. marks.ts describes each one. Subclasses add
 // the marks of Raft and Paxos.
 
-import { HeadAt } from "../../../consensus/index.js";
+import { HardStateAt } from "../../../consensus/index.js";
 import { BatchAt, BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
@@ -102,14 +102,14 @@ export class Coverage implements ClusterObserver {
 
   started({ server, stored, tornBytes }: ClusterEventOf<"started">): void {
     const before = this.#at(server);
-    const lastIndex = (stored.snapshot?.index ?? 0) + stored.rows.length;
+    const lastIndex = (stored.snapshot?.index ?? 0) + stored.entries.length;
     if (tornBytes > 0) this.mark("tornTail");
     if (stored.snapshot !== null) this.mark("recoveredSnapshot");
     // Recovery has found an older snapshot than the last one that the server had taken.
     if ((stored.snapshot?.index ?? 0) < before.snapshotIndex) this.mark("snapshotNotKept");
     if (before.writesInFlight > 0) this.mark(lastIndex < before.lastWrittenIndex ? "lostUnsynced" : "keptUnsynced");
 
-    const term = (stored.head?.[HeadAt.term] as number | undefined) ?? 0;
+    const term = (stored.hardState?.[HardStateAt.term] as number | undefined) ?? 0;
     this.#seen[server] = { ...newSeen(), isOn: true, term };
     this.#down--;
   }
@@ -137,7 +137,7 @@ export class Coverage implements ClusterObserver {
   writing({ server, write }: ClusterEventOf<"writing">): void {
     const seen = this.#at(server);
     seen.writesInFlight++;
-    if (write.rows.length > 0) seen.lastWrittenIndex = write.firstIndex + write.rows.length - 1;
+    if (write.entries.length > 0) seen.lastWrittenIndex = write.firstIndex + write.entries.length - 1;
   }
 
   durable({ server, write }: ClusterEventOf<"durable">): void {

@@ -48,7 +48,7 @@ const newAcceptor = (): Acceptor => ({
 });
 
 /** Returns the promised ballot that a write stores, or 0. */
-const promiseIn = ({ head }: StorageWrite): number => (head?.[0] as number | undefined) ?? 0;
+const promiseIn = ({ hardState }: StorageWrite): number => (hardState?.[0] as number | undefined) ?? 0;
 
 /** Counts the rare states of Paxos too. */
 export class PaxosCoverage extends Coverage {
@@ -62,9 +62,9 @@ export class PaxosCoverage extends Coverage {
   override started(event: ClusterEventOf<"started">): void {
     super.started(event);
     const { server, stored } = event;
-    const acceptor = { ...newAcceptor(), promised: (stored.head?.[0] as number | undefined) ?? 0 };
+    const acceptor = { ...newAcceptor(), promised: (stored.hardState?.[0] as number | undefined) ?? 0 };
     const first = (stored.snapshot?.index ?? 0) + 1;
-    for (const { instance, ...vote } of votesIn(first, stored.rows)) acceptor.votes.set(instance, vote);
+    for (const { instance, ...vote } of votesIn(first, stored.entries)) acceptor.votes.set(instance, vote);
     this.#acceptors[server] = acceptor;
   }
 
@@ -80,7 +80,7 @@ export class PaxosCoverage extends Coverage {
     if (promiseIn(write) > acceptor.promised) acceptor.promiseInFlight = true;
     acceptor.promised = Math.max(acceptor.promised, promiseIn(write));
     const { led } = this.seenOf(server);
-    for (const vote of votesIn(write.firstIndex, write.rows)) this.#voteMarks(acceptor, led, vote);
+    for (const vote of votesIn(write.firstIndex, write.entries)) this.#voteMarks(acceptor, led, vote);
   }
 
   override durable(event: ClusterEventOf<"durable">): void {
@@ -88,8 +88,8 @@ export class PaxosCoverage extends Coverage {
     const { server, write } = event;
     const acceptor = this.#at(server);
     if (promiseIn(write) === acceptor.promised) acceptor.promiseInFlight = false;
-    if (write.rows.length > 0) {
-      acceptor.durableTo = Math.max(acceptor.durableTo, write.firstIndex + write.rows.length - 1);
+    if (write.entries.length > 0) {
+      acceptor.durableTo = Math.max(acceptor.durableTo, write.firstIndex + write.entries.length - 1);
     }
   }
 

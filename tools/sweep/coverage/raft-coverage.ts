@@ -1,6 +1,6 @@
 // Detects the marks of Raft, such as a split vote, in the events of one simulated run.
 
-import { entryOf, HeadAt, type Entry } from "../../../consensus/index.js";
+import { entryOf, HardStateAt, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { Coverage } from "./coverage.js";
 import type { ClusterEventOf } from "../observer.js";
@@ -45,7 +45,7 @@ export class RaftCoverage extends Coverage {
     const { server, stored } = event;
     const log = newLog();
     log.commitIndex = stored.snapshot?.index ?? 0;
-    for (const [i, row] of stored.rows.entries()) log.terms[log.commitIndex + 1 + i] = row?.[0] as number;
+    for (const [i, row] of stored.entries.entries()) log.terms[log.commitIndex + 1 + i] = row?.[0] as number;
     this.#logs[server] = log;
   }
 
@@ -56,13 +56,13 @@ export class RaftCoverage extends Coverage {
 
   override writing(event: ClusterEventOf<"writing">): void {
     super.writing(event);
-    const { head } = event.write;
-    if (head !== null && head[HeadAt.votedFor] !== null) this.#at(event.server).voteInFlight = true;
+    const { hardState } = event.write;
+    if (hardState !== null && hardState[HardStateAt.votedFor] !== null) this.#at(event.server).voteInFlight = true;
   }
 
   override durable(event: ClusterEventOf<"durable">): void {
     super.durable(event);
-    if (event.write.head !== null) this.#at(event.server).voteInFlight = false;
+    if (event.write.hardState !== null) this.#at(event.server).voteInFlight = false;
   }
 
   stepped(event: ClusterEventOf<"stepped">): void {
@@ -157,9 +157,9 @@ export class RaftCoverage extends Coverage {
     this.markEffects(effects, input, state.config.leaseReads);
     for (const effect of effects) {
       if (effect.type === "persist") {
-        // `isForeign` means that the snapshot came from another server.
-        if (effect.snapshot !== null) this.mark(effect.isForeign ? "snapshotReplacedLog" : "snapshotTaken");
-        if (effect.firstIndex > 0) this.#truncationMarks(log, effect.firstIndex, effect.rows.map(entryOf));
+        // `isInstalled` means that the snapshot came from another server.
+        if (effect.snapshot !== null) this.mark(effect.isInstalled ? "snapshotReplacedLog" : "snapshotTaken");
+        if (effect.firstIndex > 0) this.#truncationMarks(log, effect.firstIndex, effect.entries.map(entryOf));
       } else if (effect.type === "commit") {
         if (state.role === "leader") this.#commitMarks(log, effect.index, state);
         log.commitIndex = effect.index;

@@ -6,9 +6,9 @@ import { fieldsOf, type Row, type StorageWrite, type StoredState } from "../../.
 /** Stored entries by index, from `base` on. Earlier ones exist only in a snapshot installed from another server. */
 interface Content {
   /** The hard state. Its first field is the term, or the promised ballot in Paxos. */
-  head: Row | null;
+  hardState: Row | null;
   base: number;
-  rows: (Row | undefined)[];
+  entries: (Row | undefined)[];
 }
 
 /**
@@ -16,23 +16,23 @@ interface Content {
  * a crash. Of the unacknowledged ones, any prefix may survive.
  */
 export class DurableState implements Content {
-  head: Row | null = null;
+  hardState: Row | null = null;
   base = 0;
-  rows: (Row | undefined)[] = [];
+  entries: (Row | undefined)[] = [];
   readonly pending: StorageWrite[] = [];
 
   get lastIndex(): number {
-    return this.rows.length - 1;
+    return this.entries.length - 1;
   }
 
   /** The Raft term, or the promised ballot in Paxos. */
   get term(): number {
-    return (this.head?.[0] as number | undefined) ?? 0;
+    return (this.hardState?.[0] as number | undefined) ?? 0;
   }
 
   /** The term of the entry at `index`, or the ballot of the vote; undefined where there is none, or it is unknown. */
   termAt(index: number): number | undefined {
-    return this.rows[index]?.[0] as number | undefined;
+    return this.entries[index]?.[0] as number | undefined;
   }
 
   /** Whether the entry is durable on this server, in the log or within a snapshot. */
@@ -43,7 +43,7 @@ export class DurableState implements Content {
   /** Records that the oldest pending write was acknowledged. Returns false if that write is not `write`. */
   acknowledge(write: StorageWrite): boolean {
     if (this.pending.shift() !== write) return false;
-    apply(this, write, write.rows.length);
+    apply(this, write, write.entries.length);
     return true;
   }
 
@@ -52,21 +52,21 @@ export class DurableState implements Content {
    * of the writes in flight. Otherwise returns a description of the problem.
    */
   recover(stored: StoredState): string | null {
-    const content = { head: this.head, base: this.base, rows: this.rows };
+    const content = { hardState: this.hardState, base: this.base, entries: this.entries };
     const pending = this.pending.splice(0);
     const problem = differenceOf(content, stored);
     for (let next = 0; differenceOf(content, stored) !== null; next++) {
       const write = pending[next];
       if (write === undefined) {
-        this.head = stored.head;
+        this.hardState = stored.hardState;
         this.base = stored.snapshot?.index ?? 0;
-        this.rows = [...Array<undefined>(this.base).fill(undefined), stored.snapshot?.about, ...stored.rows];
+        this.entries = [...Array<undefined>(this.base).fill(undefined), stored.snapshot?.metadata, ...stored.entries];
         return problem;
       }
       // A crash may leave only the first entries of a large write.
       let count = 0;
-      while (count < write.rows.length) {
-        const part = { ...content, rows: content.rows.slice() };
+      while (count < write.entries.length) {
+        const part = { ...content, entries: content.entries.slice() };
         apply(part, write, count);
         if (differenceOf(part, stored) === null) break;
         count++;
@@ -79,30 +79,32 @@ export class DurableState implements Content {
 }
 
 function apply(content: Content, write: StorageWrite, count: number): void {
-  const { head, snapshot, isForeign, cutFrom, firstIndex, rows } = write;
-  content.head = head ?? content.head;
-  // `isForeign` means that the snapshot came from another server.
-  if (snapshot !== null && isForeign) {
+  const { hardState, snapshot, isInstalled, truncateFrom, firstIndex, entries } = write;
+  content.hardState = hardState ?? content.hardState;
+  // `isInstalled` means that the snapshot came from another server.
+  if (snapshot !== null && isInstalled) {
     content.base = snapshot.index;
     // A snapshot's metadata begins with the term of its last entry, like a stored entry.
-    content.rows[snapshot.index] = snapshot.about;
+    content.entries[snapshot.index] = snapshot.metadata;
   }
-  if (cutFrom > 0) content.rows.length = cutFrom;
+  if (truncateFrom > 0) content.entries.length = truncateFrom;
   for (let i = 0; i < count; i++) {
-    const row = rows[i];
-    if (row !== undefined) content.rows[firstIndex + i] = fieldsOf(row);
+    const row = entries[i];
+    if (row !== undefined) content.entries[firstIndex + i] = fieldsOf(row);
   }
 }
 
 /** Entries are compared by their first number, the term or ballot, because it identifies the only possible writer. */
-function differenceOf({ head, base, rows }: Content, stored: StoredState): string | null {
+function differenceOf({ hardState, base, entries }: Content, stored: StoredState): string | null {
   const start = stored.snapshot?.index ?? 0;
-  if (start < base || start >= Math.max(rows.length, 1)) return `a snapshot up to ${start} instead of ${base}`;
-  if (String(head) !== String(stored.head)) return `${String(stored.head)} instead of ${String(head)}`;
-  const end = Math.max(rows.length, start + 1 + stored.rows.length);
+  if (start < base || start >= Math.max(entries.length, 1)) return `a snapshot up to ${start} instead of ${base}`;
+  if (String(hardState) !== String(stored.hardState)) {
+    return `${String(stored.hardState)} instead of ${String(hardState)}`;
+  }
+  const end = Math.max(entries.length, start + 1 + stored.entries.length);
   for (let index = start + 1; index < end; index++) {
-    const found = stored.rows[index - start - 1]?.[0];
-    const expected = rows[index]?.[0];
+    const found = stored.entries[index - start - 1]?.[0];
+    const expected = entries[index]?.[0];
     if (found !== expected) return `${String(found)} at index ${index} instead of ${String(expected)}`;
   }
   return null;

@@ -18,7 +18,7 @@ export function haveSameData(a: Entry, b: Entry): boolean {
 export class WrittenEntries {
   readonly #entries = new Map<string, Entry>();
 
-  note({ firstIndex, rows }: StorageWrite): void {
+  note({ firstIndex, entries: rows }: StorageWrite): void {
     for (const [i, row] of rows.entries()) {
       const entry = entryIn(row && fieldsOf(row));
       this.#entries.set(`${firstIndex + i} ${entry.term}`, entry);

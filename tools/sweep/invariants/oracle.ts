@@ -4,7 +4,14 @@
 // "slot", and sets of voters are bit masks of slots. A boot is one run of a server's process. An entry of members is a
 // log entry that changes the cluster's membership.
 
-import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
+import {
+  decodeMembers,
+  entryOf,
+  EntryType,
+  HardStateAt,
+  type Entry,
+  type MemberList,
+} from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { bits } from "../hash.js";
 import type { DurableState } from "./durable.js";
@@ -98,10 +105,10 @@ export class Oracle extends LogOracle {
     const base = snapshot?.index ?? 0;
     boot.term = this.disk(server).term;
     boot.commitIndex = base;
-    boot.lastIndex = base + stored.rows.length;
+    boot.lastIndex = base + stored.entries.length;
     this.#boots[server] = boot;
     this.#unsentVotes[server]?.clear();
-    this.#checkEntries(server, base + 1, stored.rows.map(entryOf), snapshot?.term);
+    this.#checkEntries(server, base + 1, stored.entries.map(entryOf), snapshot?.term);
     this.beginService(server, snapshot);
   }
 
@@ -112,7 +119,7 @@ export class Oracle extends LogOracle {
     const { firstIndex } = write;
     // Index 0 means that the write changes no entries.
     if (firstIndex === 0) return;
-    const entries = write.rows.map(entryOf);
+    const entries = write.entries.map(entryOf);
     const { state } = this.#boot(server);
     this.#checkEntries(server, firstIndex, entries, state?.log.termAt(firstIndex - 1));
     if (state !== null) this.#checkOverwrite(server, firstIndex, entries, state);
@@ -334,8 +341,8 @@ export class Oracle extends LogOracle {
     for (const slot of this.disks.keys()) {
       if (this.#votes.get(term * SLOTS + slot) === candidate) votes |= 1 << slot;
     }
-    const { head } = this.disk(candidate);
-    const hasOwnVote = head?.[HeadAt.term] === term && head[HeadAt.votedFor] === candidate;
+    const { hardState } = this.disk(candidate);
+    const hasOwnVote = hardState?.[HardStateAt.term] === term && hardState[HardStateAt.votedFor] === candidate;
     return hasOwnVote ? votes | this.members.bit(candidate) : votes;
   }
 
@@ -471,11 +478,11 @@ export class Oracle extends LogOracle {
       this.fail("oneVote", `server ${voter} votes for ${earlier} and for ${candidate} in term ${term}`);
     }
 
-    const { head, term: durableTerm } = this.disk(voter);
-    if (durableTerm > term || (durableTerm === term && head?.[HeadAt.votedFor] === candidate)) return;
+    const { hardState, term: durableTerm } = this.disk(voter);
+    if (durableTerm > term || (durableTerm === term && hardState?.[HardStateAt.votedFor] === candidate)) return;
     this.fail(
       "saidDurable",
-      `server ${voter} votes for ${candidate} in term ${term}; durable are term and vote ${String(head)}`,
+      `server ${voter} votes for ${candidate} in term ${term}; durable are term and vote ${String(hardState)}`,
     );
   }
 

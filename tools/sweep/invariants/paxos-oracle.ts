@@ -9,7 +9,14 @@
 //   entry.term              the entry's "author": the ballot that first proposed it
 //   disk.base               the instance up to which the disk has only a snapshot
 
-import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
+import {
+  decodeMembers,
+  EntryType,
+  HardStateAt,
+  isSameList,
+  type Entry,
+  type MemberList,
+} from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
 import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js";
 import { LogOracle } from "./log-oracle.js";
@@ -81,14 +88,14 @@ export class PaxosOracle extends LogOracle {
 
   started({ server, boot, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "promisesGrow");
-    const { head, term } = this.disk(server);
+    const { hardState, term } = this.disk(server);
     const first = (snapshot?.index ?? 0) + 1;
-    const commitIndex = Math.max(first - 1, (head?.[HeadAt.chosen] as number | undefined) ?? 0);
+    const commitIndex = Math.max(first - 1, (hardState?.[HardStateAt.chosen] as number | undefined) ?? 0);
     this.#boots[server] = { number: boot, term, commitIndex, leads: 0 };
     this.#accepted[server]?.clear();
 
     this.#promise(server, term);
-    const votes = votesIn(first, stored.rows);
+    const votes = votesIn(first, stored.entries);
     for (const vote of votes) this.#vote(server, vote);
     for (let i = first; i <= commitIndex; i++) {
       this.#checkChosen(server, i, votes.find(({ instance }) => instance === i)?.entry, "restarts with");
@@ -106,13 +113,13 @@ export class PaxosOracle extends LogOracle {
 
   writing({ server, write }: ClusterEventOf<"writing">): void {
     this.disk(server).pending.push(write);
-    for (const vote of votesIn(write.firstIndex, write.rows)) this.#propose(vote, `server ${server} votes for`);
+    for (const vote of votesIn(write.firstIndex, write.entries)) this.#propose(vote, `server ${server} votes for`);
   }
 
   durable({ server, write }: ClusterEventOf<"durable">): void {
     const disk = this.disk(server);
     const promised = disk.term;
-    const votes = votesIn(write.firstIndex, write.rows);
+    const votes = votesIn(write.firstIndex, write.entries);
     for (const { ballot, instance } of votes) {
       const before = disk.termAt(instance) ?? 0;
       if (instance <= disk.base || before <= ballot) continue;

@@ -27,7 +27,7 @@ test("a log counts as complete after a power loss at any moment, also between tw
       const live = async (): Promise<void> => {
         const storage = await open();
         for (let index = 1; index <= 8; index++) {
-          const change = { firstIndex: index, rows: [row("x".repeat(600))] };
+          const change = { firstIndex: index, entries: [row("x".repeat(600))] };
           const snapshot = index === 6 ? snapshotAt(4, "x") : null;
           await new Promise((resolve) => storage.write({ ...NO_CHANGE, ...change, snapshot }, resolve));
           written = index;
@@ -41,8 +41,8 @@ test("a log counts as complete after a power loss at any moment, also between tw
       });
       await Promise.race([ended, live()]);
       if (lives < operation) disk.losePower();
-      const { snapshot, rows } = (await open()).load();
-      expect((snapshot?.index ?? 0) + rows.length).toBeGreaterThanOrEqual(written);
+      const { snapshot, entries } = (await open()).load();
+      expect((snapshot?.index ?? 0) + entries.length).toBeGreaterThanOrEqual(written);
     });
   }
   expect(lives).toBeGreaterThan(50);

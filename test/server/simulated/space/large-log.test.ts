@@ -34,8 +34,8 @@ class Probe {
     const storage = (inner) => {
       this.loaded = inner.load();
       const watched = withWrite(inner, (write, done) => {
-        const { snapshot, isForeign } = write;
-        if (snapshot && isForeign) this.installed.push({ snapshot, wasInMemory: snapshot.data.isInMemory });
+        const { snapshot, isInstalled } = write;
+        if (snapshot && isInstalled) this.installed.push({ snapshot, wasInMemory: snapshot.data.isInMemory });
         inner.write(write, done);
         this.largestLog = Math.max(this.largestLog, inner.stateSize());
       });
@@ -188,7 +188,7 @@ function testLargeLogs(engine: EngineName): void {
       await writeAll(clerk, "b", KEYS - 1);
       net.crash(2, true);
       const { loaded } = await start(net, 2);
-      const payloads = loaded.rows.map((row) => row?.at(-1)).filter((data) => data instanceof Uint8Array);
+      const payloads = loaded.entries.map((row) => row?.at(-1)).filter((data) => data instanceof Uint8Array);
       expect(Buffer.concat(payloads).length).toBeLessThan(2 * MEMORY);
       expect(loaded.snapshot!.data.isInMemory).toBe(false);
       expect(await lettersOn(net, 2)).toMatch(/^(ab|ba)$/);

@@ -146,7 +146,9 @@ test("a Paxos log is taken up to its first hole", async () => {
   storage.load();
   const vote = (byte: number) => [9, 5, 0, Uint8Array.of(byte)];
   const rows = [vote(1), vote(2), undefined, vote(4)];
-  await new Promise((done) => storage.write({ ...NO_CHANGE, head: [9, 1, 0], firstIndex: 1, rows }, done));
+  await new Promise((done) =>
+    storage.write({ ...NO_CHANGE, hardState: [9, 1, 0], firstIndex: 1, entries: rows }, done),
+  );
   await storage.close();
   const { entries } = (await readBackup(wholeBackupFromDirectory(dir, {}))).groups[0]!;
   expect(entries.map(([term, type, data]) => [term, type, ...data].join())).toEqual(["5,0,1", "5,0,2"]);
