@@ -8,7 +8,7 @@ import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js
 // "row", `[term, type, data]`.
 
 /**
- * The metadata of a stored snapshot, which storage calls `metadata`. Release 0.1 stored only the term. The last two
+ * The metadata of a stored snapshot. Release 0.1 stored only the term. The last two
  * values are present once the members have changed: the whole member list, with learners and addresses, and its log
  * index.
  */
