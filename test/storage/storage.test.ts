@@ -383,7 +383,7 @@ describe("inspect", () => {
       const before = await disk.read(SEGMENT);
       const hardState = ([term, vote]: Row): string => `term ${String(term)}, vote for ${String(vote)}`;
       const report = await inspect("/data", disk, { engine: "raft", term: "term", hardState });
-      expect(report.state).toMatchObject({ hardState: "term 3, vote for 1", firstIndex: 2, lastIndex: 3 });
+      expect(report.state).toMatchObject({ head: "term 3, vote for 1", firstIndex: 2, lastIndex: 3 });
       expect(report.problem).toBeNull();
       expect(formatInspection(report).split("\n")).toEqual([
         "data directory /data, engine raft",
