@@ -21,6 +21,8 @@ export const KEPT_PREFIX = {
   scrub: "damaged-scrub-",
   /** For a file of a replica that had diverged from the others, and was rebuilt from a copy. */
   rebuild: "damaged-rebuild-",
+  /** For a directory with a copy of a log whose replay may have lost writes, which an old release can recover. */
+  replay: "damaged-replay.",
 } as const;
 
 /** Crash-safe file operations in a data directory. */

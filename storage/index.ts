@@ -13,7 +13,8 @@ export {
 export { isOutOfInodes } from "./directory/diagnosis.js";
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./recovery/deferred.js";
-export { coalesce, Directory, KEPT_PREFIX, writeAll } from "./files.js";
+export { CHUNK_BYTES, coalesce, Directory, KEPT_PREFIX, NewFile, writeAll } from "./files.js";
+export { parseNames } from "./format.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./recovery/inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";

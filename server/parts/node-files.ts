@@ -47,6 +47,7 @@ import { SpaceGate } from "../space/gate.js";
 import { GroupSpace, liveBytesOf } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
 import { MemoryRelease } from "../space/memory-release.js";
+import { ReplayCheck } from "../space/replay-check.js";
 import { throwWithCopyAdvice } from "../space/shared-blocks.js";
 import { SnapshotPlanner } from "../space/snapshot-planner.js";
 
@@ -215,13 +216,14 @@ export class NodeFiles {
    * before its log has reached `maxRaftState` (../space/snapshot-rules.ts).
    */
   adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
-    const { logger, runtime } = this.#options;
+    const { config, disk, logger, runtime } = this.#options;
     const { clock } = runtime;
     const storage = this.#storages.get(group.name);
-    const warn = (message: string): void => this.#warn(message);
+    const node = { path: this.identity.directory, myid: config.myid, disk };
+    const checkReplay = (): ReplayCheck => new ReplayCheck(group, node, (message) => this.#warn(message));
 
     // The keeper reserves space for the group's next snapshot. A node without persistence has no `storage`.
-    const groupSpace = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
+    const groupSpace = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, checkReplay());
     this.#groups.push(group);
     const { keeper } = this.space;
     if (groupSpace !== undefined) keeper.groups.push(groupSpace);

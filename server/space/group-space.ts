@@ -14,7 +14,7 @@ import { MAP_SHARD } from "../../shards/internal.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
-import { ReplayCheck } from "./replay-check.js";
+import type { ReplayCheck } from "./replay-check.js";
 import { LONG_LOG_BYTES } from "./snapshot-rules.js";
 
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
@@ -91,10 +91,10 @@ export class GroupSpace {
     takesSnapshots: boolean,
     clock: Clock,
     logger: Logger,
-    warn: (message: string) => void,
+    replay: ReplayCheck,
   ) {
     this.group = group;
-    this.replay = new ReplayCheck(group, warn);
+    this.replay = replay;
     this.#storage = storage;
     this.takesSnapshots = takesSnapshots;
     this.#clock = clock;
@@ -300,7 +300,7 @@ export class GroupSpace {
   /** Whether a compaction takes its snapshot. `isComplete` says whether the closed segments are applied. */
   #shouldSnapshot(isComplete: boolean): boolean {
     const { raft, service } = this.group;
-    if (service.isRestoring) return false;
+    if (service.isRestoring || this.replay.awaitsCopy) return false;
     if (isComplete || this.isBlocked) return true;
 
     // This snapshot cannot free the segments. If it is larger than the last, it could take the room of the one that

@@ -235,6 +235,7 @@ export class SpaceKeeper {
    */
   compactInstead(group: GroupSpace): Promise<void> | undefined {
     if (group.isInOwnSnapshot) return undefined;
+    if (group.replay.mayNeedCopy) return Promise.resolve();
 
     // A follower applies entries before it has stored them, so its files may be smaller than its log.
     const logBytes = Math.max(group.logBytes, group.group.raft.stateSize());

@@ -87,11 +87,14 @@ export class KeptFiles {
     const known = new Map(this.files.map(({ name, bytes }) => [name, bytes]));
     const names = await disk.list(dir).catch(() => [...known.keys()]);
     const files: KeptFile[] = [];
-    // The node's own directory also holds one directory for each group, whose name may begin like a kept file's. Only a
-    // file's name has a dot.
+    // The node's own directory also holds one directory for each group, whose name may begin like a kept file's. A
+    // group's name has no dot.
     for (const name of names.filter((each) => each.startsWith(KEPT_PREFIX.any) && each.includes(".")).sort()) {
       const path = this.#directory.pathOf(name);
-      files.push({ name, path, bytes: known.get(name) || (await fileSize(disk, path).catch(() => 0)) });
+      const bytes = name.startsWith(KEPT_PREFIX.replay)
+        ? await treeSize(disk, path)
+        : known.get(name) || (await fileSize(disk, path).catch(() => 0));
+      files.push({ name, path, bytes });
     }
     this.files = files;
     if (this.#expendable.length === 0) this.#wait = undefined;
@@ -197,4 +200,11 @@ async function readsBack(storage: DurableStorage, signal: AbortSignal): Promise<
 async function fileSize(disk: Disk, path: string): Promise<number> {
   const file = await disk.open(path, "read");
   return file.size().finally(() => file.close());
+}
+
+async function treeSize(disk: Disk, path: string): Promise<number> {
+  const names = await disk.list(path).catch(() => []);
+  if (names.length === 0) return fileSize(disk, path).catch(() => 0);
+  const sizes = await Promise.all(names.map((name) => treeSize(disk, `${path}/${name}`)));
+  return sizes.reduce((sum, bytes) => sum + bytes, 0);
 }

@@ -1,11 +1,13 @@
 // Warns, and holds back optional snapshots, if replaying a group's log may have lost writes. Releases 0.3.0 to 0.5.0
 // could damage stored text (kvraft/store/items/damaged-text.ts), so a logged transaction that compares such text may be
 // decided differently now. Only the release that wrote the log can still recover those writes, and a snapshot would
-// delete the log. It also tells how far the replay has come.
+// delete the log. That release cannot read a newer cluster version either, so the leader copies its files before it
+// raises the version (replay-copy.ts). The check also tells how far the replay has come.
 
 import { visibleJson } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
 import type { Loading } from "../protocol/loading.js";
+import { copyGroup, copyPathOf, type NodeDirectory } from "./replay-copy.js";
 
 const OPENING = "acknowledged writes may be missing: the log compares";
 
@@ -18,7 +20,7 @@ export class ReplayCheck {
   readonly #endIndex: number;
   #hasWarned = false;
 
-  constructor(group: Group, warn: (message: string) => void) {
+  constructor(group: Group, node: NodeDirectory, warn: (message: string) => void) {
     const { kv, name, raft } = group;
     this.#group = group;
     this.#startIndex = raft.status().lastIncludedIndex;
@@ -27,10 +29,13 @@ export class ReplayCheck {
     const hooks = kv.store.hooks;
     hooks.onDamagedCopy = (key) => {
       hooks.onDamagedCopy = undefined;
+      if (!kv.isServing) copyBeforeUpgrade(group, node, warn);
       if (kv.lastApplied >= this.#endIndex) return;
       this.#hasWarned = true;
-      const ending = `If nothing is missing, "kvraft snapshot --group ${name}" ends this warning, and the way back; a store of openStore must run as a server for that`;
-      warn(replayWarning(key, ending));
+      const advice =
+        `A node that finds this as the leader, and then raises the cluster version, first makes such a copy, as in ${copyPathOf(node, name)}; look on each node. ` +
+        `If nothing is missing, "kvraft snapshot --group ${name}" ends this warning; a store of openStore must run as a server for that`;
+      warn(replayWarning(key, advice));
     };
   }
 
@@ -45,6 +50,16 @@ export class ReplayCheck {
     return { step: "log", fraction: (appliedIndex - this.#startIndex) / (endIndex - this.#startIndex) };
   }
 
+  /** Whether a snapshot that is due must wait, because this leader may have to copy its log before it serves. */
+  get mayNeedCopy(): boolean {
+    return !this.#group.service.isServing && this.#group.isLeader;
+  }
+
+  /** Whether even a compaction for lack of space must wait, because this leader does have to copy its log. */
+  get awaitsCopy(): boolean {
+    return this.mayNeedCopy && this.#group.service.insteadOfUpgrade !== undefined;
+  }
+
   /** Whether optional snapshots must wait, because the replay has found such a comparison or may still find one. */
   get keepsLog(): boolean {
     const { appliedIndex, lastIndex } = this.#group.raft.status();
@@ -52,11 +67,29 @@ export class ReplayCheck {
   }
 }
 
+/** Keeps this node from raising the group's cluster version until it has copied the log that it is replaying. */
+function copyBeforeUpgrade(group: Group, node: NodeDirectory, warn: (message: string) => void): void {
+  const { name, raft, service } = group;
+  const comparisonIndex = service.lastApplied + 1;
+  let hasFailed = false;
+  const onFailure = (error: Error): false => {
+    const what = `group ${name} does not serve until its files are copied to ${copyPathOf(node, name)}`;
+    if (!hasFailed) warn(`${what}, which has failed (${error.message}); free some space, or check the disk`);
+    hasFailed = true;
+    return false;
+  };
+  service.insteadOfUpgrade = async () => {
+    // Another leader may have raised the version, or a snapshot may have replaced the comparison.
+    const isTooLate = service.isServing || raft.status().lastIncludedIndex >= comparisonIndex;
+    if (isTooLate || (await copyGroup(node, group).catch(onFailure))) service.insteadOfUpgrade = undefined;
+  };
+}
+
 export function replayWarning(key: string, advice: string): string {
   return (
     `${OPENING} the key ${visibleJson(key)} with text that a release ` +
     "from 0.3.0 to 0.5.0 seems to have damaged, so this replay may decide that and later transactions differently. " +
-    "To get them back, stop, copy the data directory, open the copy with the old release on the version of Node that " +
+    "To get them back, open a copy of the old release's data directory with that release, on the version of Node that " +
     `wrote it, back it up, and restore that backup. ${advice}. ` +
     "See kvraft/docs/operate/older-data.md#transactions-that-an-upgrade-has-lost"
   );

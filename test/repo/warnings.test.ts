@@ -74,6 +74,7 @@ const OF_THE_LIBRARY: Reasons = {
   },
   "server/space/replay-check.ts": {
     replayWarning: "It is about old data, which must open.",
+    "which has failed": "The group does not serve, and its log stays as it is.",
   },
   "server/space/snapshot-planner.ts": {
     CLOSED_TOO_EARLY: "The log has every write, so the next start is only slower.",

@@ -115,7 +115,10 @@ test.each([
   const reserve = { bytes: 2 ** 30, freeBytes: async () => 0, fill: async () => {} };
   await simulate({ seed: SEED }, async ({ clock }) => {
     const keeper = new SpaceKeeper({ reserve, clock, logger, demand: () => 0, onChange: () => {} } as never);
-    const space = new GroupSpace(group as never, storage as never, true, clock, logger, () => {});
+    const space = new GroupSpace(group as never, storage as never, true, clock, logger, {
+      loading: null,
+      keepsLog: false,
+    } as never);
     vi.spyOn(space, "mayFree").mockReturnValue(false).mockReturnValueOnce(true);
     keeper.groups.push(space);
     keeper.start();
