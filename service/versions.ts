@@ -49,6 +49,8 @@ export interface ClusterView {
    * the poll would not have shown that.
    */
   readonly hasUnpolledMembers?: (polled: MemberList) => Promise<boolean>;
+  /** Whether older members would not use this group either, so that a leader below the floor need not give way. */
+  readonly isDormant?: () => boolean;
 }
 
 /**

@@ -1,7 +1,7 @@
 // Builds a node's `NodeStatus` from its parts. `node.status()`, the admin RPC `Status`, the health probes and the
 // metrics all use it.
 
-import { newestClusterVersion } from "../../service/internal.js";
+import { FIRST_CLUSTER_VERSION, newestClusterVersion } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -58,6 +58,16 @@ function refreshMemberState({ id, identity, groups, system }: StatusParts): Memb
   return identity.state;
 }
 
+/**
+ * Whether a leader of 0.13.0 keeps the cluster at version 1. That release then neither uses nor reports a hidden system
+ * group, so the group has no bearing on the cluster's health.
+ */
+export function isSystemDormant({ groups }: Pick<NodeParts, "groups">): boolean {
+  const versions = Array.from(groups.values(), ({ service }) => service.versions);
+  // `rules` is 0 until a log's first version entry, which only an older release writes for cluster version 1.
+  return versions.every(({ cluster }) => cluster === FIRST_CLUSTER_VERSION) && versions.some(({ rules }) => rules > 0);
+}
+
 /** Returns the node's status. As a side effect, it brings the membership state up to date. */
 export function nodeStatus(parts: StatusParts): NodeStatus {
   const newest = newestClusterVersion(parts.runtime);
@@ -77,6 +87,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   // program sees, and lacks the system group if there is no authentication. The status then reports that group
   // separately.
   const hiddenSystem = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
+  const isOmitted = hiddenSystem?.failure === null && isSystemDormant(parts);
 
   const state = refreshMemberState(parts);
   // A new member's promotion may wait until a shard map lists its address.
@@ -134,7 +145,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     ...(awaitedFounders.length > 0 && { awaitedFounders }),
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
-    ...(hiddenSystem && { system: statusOf(hiddenSystem) }),
+    ...(hiddenSystem && !isOmitted && { system: statusOf(hiddenSystem) }),
     desired: parts.system.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: state.name === "removed",

@@ -170,9 +170,9 @@ export class Upgrader {
    * Hands the leadership to a voter that does not support the floor, if one has answered, because that one can serve.
    */
   async #giveWay(answers: readonly Answer[]): Promise<void> {
-    const { log, onOldMember } = this.#options;
+    const { log, onOldMember, view } = this.#options;
     const old = answers.find(({ isVoter, report }) => isVoter && maxClusterOf(report) < MIN_SERVING_VERSION);
-    if (old === undefined) return;
+    if (old === undefined || view.isDormant?.() === true) return;
     onOldMember?.(old.id, maxClusterOf(old.report));
     await log.transferLeadership(old.id);
   }
