@@ -1,7 +1,7 @@
 // The cluster version that each command and query needs.
 
 import { Internal } from "../runtime/index.js";
-import { MIN_SERVING_VERSION, SINCE, VersionError, versionTooLow } from "../service/internal.js";
+import { MIN_SERVING_VERSION, SINCE, VersionError } from "../service/internal.js";
 import { minClusterVersion } from "./command-table.js";
 import { ListQueryAt, QueryKind, type Query } from "./commands.js";
 
@@ -12,9 +12,12 @@ export function minVersionOfQuery(query: Query): number {
   return query[0] === QueryKind.list && query[ListQueryAt.flags] !== undefined ? SINCE.listFlags : 0;
 }
 
-/** Returns the error for a reply that shows a server of 0.13.0 whose cluster version, `inForce`, is too low. */
-export function belowServingVersion(inForce: number): VersionError {
-  return new VersionError(versionTooLow(MIN_SERVING_VERSION, inForce, /* isCluster: */ true));
+/** Returns the error for a reply that shows an older server below `MIN_SERVING_VERSION`, but not its exact version. */
+export function belowServingVersion(): VersionError {
+  return new VersionError(
+    `this call needs cluster version ${MIN_SERVING_VERSION}, but a lower one is in force; upgrade and start all nodes, ` +
+      'and remove maxClusterVersion if it is set. "kvraft status" shows the versions',
+  );
 }
 
 /**

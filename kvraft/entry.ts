@@ -1,6 +1,7 @@
 // The keys and changes that a Clerk returns to programs, and their conversion from the tuples on the wire
 // (commands.ts).
 
+import { belowServingVersion } from "./command-versions.js";
 import type { ChangeRow, EntryResult, RevisionRow, TimedKeyValue, Value } from "./commands.js";
 
 /** A key with its value and metadata. */
@@ -49,9 +50,14 @@ export function entryOf(row: TimedKeyValue | null): Entry | null {
   return remainingMs === undefined ? entry : addLeaseFields({ ...entry, remainingMs }, ttlMs, id);
 }
 
-/** Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it. */
+/**
+ * Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it.
+ * @throws VersionError if it lacks the time left, as from 0.13.0 at cluster version 2. The key would look permanent.
+ */
 export function entryOfResult([, row, ttlMs, id]: EntryResult): Entry | null {
-  return row && addLeaseFields(entryOf(row), ttlMs, id);
+  const entry = entryOf(row);
+  if (ttlMs !== undefined && entry?.remainingMs === undefined) throw belowServingVersion();
+  return entry && addLeaseFields(entry, ttlMs, id);
 }
 
 function addLeaseFields(entry: Entry, ttlMs: number | undefined, id: number | undefined): Entry {

@@ -3,7 +3,7 @@
 // "/". A range that spans several folders is counted in every shard.
 
 import { type CallOptions, type Clock } from "../../../runtime/index.js";
-import { FIRST_CLUSTER_VERSION, type ServiceCallOptions } from "../../../service/internal.js";
+import type { ServiceCallOptions } from "../../../service/internal.js";
 import { belowServingVersion } from "../../command-versions.js";
 import type { Span } from "../../commands.js";
 import { CrossFolderError } from "../../errors.js";
@@ -47,7 +47,7 @@ async function readTotal(client: StoreClient, span: Span, options: ServiceCallOp
   const reader = new PageReader(client, LIST, range, undefined);
   await reader.next(options);
 
-  // Only a server of 0.13.0 at cluster version 1 omits the total.
-  if (reader.total === undefined) throw belowServingVersion(FIRST_CLUSTER_VERSION);
+  // Only an older server below cluster version 6 omits the total.
+  if (reader.total === undefined) throw belowServingVersion();
   return reader.total;
 }

@@ -88,3 +88,26 @@ test.each([
     await clerk.close();
   }),
 );
+
+test.each([false, true])("a page in UTF-16 order fails, also if its last key is plain (reverse: %s)", (reverse) =>
+  clerkStory(1, { size: 1 }, async ({ clerk, tap }) => {
+    for (const key of ["t/a", "t/b～", "t/b😀", "t/c"]) await clerk.put(key, "");
+    expect((await clerk.list("t/", { reverse })).entries).toHaveLength(4);
+    tap.onReply = (reply, { method }) => {
+      if (reply?.[0] !== Status.ok || !method.endsWith("Ask")) return reply;
+      const [first, second, third, last] = reply[2][0][ListResultAt.rows];
+      return reply.with(2, [reply[2][0].with(ListResultAt.rows, [first, third, second, last])]);
+    };
+    await expect(clerk.list("t/", { reverse })).rejects.toMatchObject(TOO_LOW);
+  }),
+);
+
+test("an entry fails if it has a TTL but no time left, as at cluster version 2", () =>
+  clerkStory(1, { size: 1 }, async ({ clerk, tap }) => {
+    await clerk.put("t", "", { ttlMs: 60_000 });
+    tap.onReply = (reply, { method }) => {
+      if (reply?.[0] !== Status.ok || !method.endsWith("Ask")) return reply;
+      return reply.with(2, [reply[2][0].with(1, reply[2][0][1].slice(0, -1))]);
+    };
+    await expect(clerk.entry("t")).rejects.toMatchObject(TOO_LOW);
+  }));
