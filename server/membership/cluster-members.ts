@@ -17,6 +17,7 @@ import { deadlineOf, givenTimeout, type Deadline } from "../client/deadline.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
+import { oldLeaderError } from "../protocol/old-leader.js";
 import { hasReason } from "../protocol/reasons.js";
 import { newestLeader, type Sample } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -98,6 +99,8 @@ const STALL_MS = 10_000;
 const RECONNECT_MS = 1500;
 /** How long a list waits for a silent node. While no node answers, a longer `timeoutMs` of the caller extends it. */
 const LIST_STALL_MS = 3000;
+/** A cluster that has just started raises its version within this time, if it can. */
+const VERSION_RISE_MS = 1500;
 const POLL_INTERVAL_MS = 100;
 
 /**
@@ -229,13 +232,18 @@ export class ClusterMembers {
       const samples = await this.#cluster.statuses(STATUS_TIMEOUT_MS);
       const answers = samples.flatMap(({ status }) => status ?? []);
       const leader = newestLeader(answers, USERS_GROUP);
-      call.state = `${NO_LEADER}. ${errorsOf(samples)}`;
+      const tooLow = oldLeaderError(samples);
+      call.state = tooLow?.message ?? `${NO_LEADER}. ${errorsOf(samples)}`;
 
       if (leader !== undefined && !call.isOver) {
         const accepted = await this.#ask(leader.id, request, call, deadline);
         if (accepted !== null) return { ...accepted, warnings: loneFounderWarnings(samples, accepted.target.members) };
       }
       if (call.isOver) giveUp();
+      // A refusal that may be temporary has a better reason than the version.
+      if (tooLow !== undefined && call.refusedAtMs === undefined && deadline.elapsedMs > VERSION_RISE_MS) {
+        throw Object.assign(tooLow, { maybeApplied: call.maybeApplied });
+      }
       return undefined;
     });
     return reply ?? giveUp();

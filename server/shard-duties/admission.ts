@@ -23,6 +23,7 @@ import { UnavailableError } from "../protocol/unavailable.js";
 import { alignRemoved, isSameUser, removeUser, setUser, type UserTable } from "../users/users.js";
 import { refusalBy } from "../shards/group-connection.js";
 import { identifyAdmitted, missingShard } from "./identities.js";
+import { oldLeaderError } from "../protocol/old-leader.js";
 import { placeOf, type Admission } from "../protocol/shards.js";
 import type { StoreRoutes } from "../shards/store-routes.js";
 
@@ -145,13 +146,11 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
       throw new InvalidArgumentError(`${what}; it has ${kvGroupNames.join(", ") || "none"}`);
     }
 
-    if (replicas.some(({ clusterVersion }) => clusterVersion >= MIN_SERVING_VERSION)) return true;
-    const old = statuses.find(({ maxClusterVersion }) => maxClusterVersion < MIN_SERVING_VERSION);
-    if (old === undefined) return false;
-    const what = `${placeOf(given)} is held at cluster version ${old.maxClusterVersion}, and shards need ${MIN_SERVING_VERSION}`;
-    throw new VersionError(`${what}; upgrade node ${old.id} and all others, and remove their maxClusterVersion`);
+    return replicas.some(({ clusterVersion }) => clusterVersion >= MIN_SERVING_VERSION);
   });
-  if (!isReady) throw new UnavailableError("it has no leader");
+  if (isReady) return;
+  const tooLow = oldLeaderError(await client.statusOfAll(STEP_MS / 4));
+  throw tooLow ? new VersionError(`${placeOf(given)}: ${tooLow.message}`) : new UnavailableError("it has no leader");
 }
 
 /** Returns a node's replica of a group. A name like "constructor" must not match an inherited property. */

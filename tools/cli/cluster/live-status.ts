@@ -8,6 +8,7 @@ import type { KvClient } from "../../../server/connect.js";
 import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { withoutFormerMembers } from "../../../server/monitoring/group-views.js";
+import { checkReleases } from "../../../server/monitoring/readiness.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { loadBetween, viewOf, type Load } from "../../../server/monitoring/rates.js";
 import type { Sample } from "../../../server/protocol/status.js";
@@ -55,6 +56,7 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<re
       await pause(REFRESH_MS, stop.signal);
       if (stop.signal.aborted) break;
       const next = withoutFormerMembers(await client.status({ timeoutMs: Math.min(timeoutMs, REFRESH_MS) }));
+      checkReleases(next);
       const nowMs = performance.now();
       const seconds = (nowMs - atMs) / 1000;
       const load = (kind: "reads" | "writes"): Load => loadBetween(samples, next, { group, kind, seconds });
