@@ -12,11 +12,13 @@ import {
   type Waiting,
 } from "../../service/internal.js";
 import type { LinkOptions } from "../client/link.js";
+import { USERS_GROUP } from "../config/settings.js";
 import { GroupClient } from "../group/client.js";
 import { GROUP_SERVICE, type Group } from "../group/group.js";
 import { withFailFast, untilClosed } from "../peers/local-end.js";
 import type { Peers } from "../peers/peers.js";
 import { StoreRoutes } from "../shards/store-routes.js";
+import { SystemClient } from "../users/system-client.js";
 import { PooledClient } from "./pooled-client.js";
 
 export interface OwnClientsOptions {
@@ -92,7 +94,8 @@ export class OwnClients {
 
       const versionGate = { minRules: (command: unknown) => group.stateMachine?.minRules?.(command) };
       const clientOptions = { name: GROUP_SERVICE, servers: this.#serversUnlessClosing(group), gate: versionGate };
-      return new GroupClient(group, { ...this.#commonOptions(group), ...clientOptions });
+      const Client = group.name === USERS_GROUP ? SystemClient : GroupClient;
+      return new Client(group, { ...this.#commonOptions(group), ...clientOptions });
     });
   }
 
