@@ -56,8 +56,8 @@ export class Groups {
     const { store, config } = state;
     const report = await this.report(group, options);
     checkMember(state, group, report);
-    checkVersion(group, report);
     if (report.member !== null) return report;
+    checkVersion(group, report);
     await this.submit(group, [ShardKind.enroll, [store.id, group.name], config.shards.length, store.address], options);
     // The next report shows the reason if the group has refused.
     return this.enroll(state, group, options);

@@ -11,11 +11,12 @@
 // may also hold such a move of an existing shard, which was recorded before cluster version 3.
 
 import { ignoreExpected, KvraftError, MIN_BYTES_PER_MS, type CallOptions, type Clock } from "../../runtime/index.js";
+import { MIN_SERVING_VERSION, VersionError } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { lostGroupAdvice, MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
 import { InstallAt, Outcome, ShardKind } from "../protocol.js";
-import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
+import type { ExportPart, GroupReport, Install, InstallResult, Member, ShardReport } from "../protocol.js";
 import { MAX_IDLE_MS } from "../server/exports.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
 import { hasLimits, reserve, type Reservations } from "./capacity.js";
@@ -161,6 +162,7 @@ export class Move {
     const shardReport = ownerReport && this.#findServing(ownerReport);
     // A target that does not reply stops the move here, while the shard still serves.
     const target = await this.#enroll();
+    checkVersion(this.#to, target);
     if (shardReport !== null) {
       // The reservation binds only this mover's other moves. The claim makes the target itself set disk space aside.
       reserve(reservations, shardReport, this.#to.name, target);
@@ -206,12 +208,13 @@ export class Move {
       const copying = this.#copyLive(ownerReport, target);
       bytes = await this.#repeatDuring(copying, KEEP_ALIVE_MS, (signal) => this.#keepExportAlive(signal));
     } catch (error) {
-      if (!(error instanceof Cancellation || error instanceof MoveBlockedError)) throw error;
+      const isBlocked = error instanceof MoveBlockedError || error instanceof VersionError;
+      if (!(isBlocked || error instanceof Cancellation)) throw error;
       await this.#cancel(error.message);
 
       // The mover reports errors, and may give up on them. So pass on what blocks the move, or what the target has
       // replied. Any other cancellation, such as after a timeout, only needs another try.
-      if (error instanceof MoveBlockedError) throw error;
+      if (isBlocked) throw error;
       if (error.cause instanceof KvraftError) throw error.cause;
       return;
     }
@@ -454,8 +457,12 @@ export class Move {
     const attempt = (target.shards.find((each) => each.shard === shard)?.attempt ?? 0) + 1;
     const destination = { member: this.#member(to), shard, epoch: epoch + 1, attempt, isLive };
 
+    // A move that freezes first cannot be cancelled, so it must finish even if its target is still at cluster version
+    // 2.
+    const takesChecksum = isLive || target.clusterVersion >= MIN_SERVING_VERSION;
     const install = (offset: number, part: ExportPart): Promise<InstallResult> => {
-      const command = installCommand(destination, offset, part);
+      const whole = installCommand(destination, offset, part);
+      const command = takesChecksum ? whole : (whole.slice(0, InstallAt.checksum) as readonly unknown[] as Install);
       const send: Send<InstallResult> = (limits) => this.#context.groups.submit(to, command, limits);
       return isLive
         ? this.#installOrCancel(send, command[InstallAt.bytes].length)
