@@ -143,7 +143,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (replica.leader === null) return false;
     const answered = withDeadline(clock, "health", PROBE_DEADLINE, replica.query([QueryKind.readIndex]));
     return answered.then(
-      () => server.isServing && server.isCaughtUp && host.isReady?.() !== false,
+      () => server.replica.state.isServing && server.replica.isCaughtUp && host.isReady?.() !== false,
       () => false,
     );
   };

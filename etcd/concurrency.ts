@@ -321,7 +321,7 @@ class Queues {
           } else if (compactRevision > 0) {
             // The watch was compacted, so the caller will read again. Wait until the state is readable, because that
             // read would time out while a diverged replica is being rebuilt.
-            this.#replica.server.whenReadable(() => resolve([]));
+            this.#replica.server.access.whenReadable(() => resolve([]));
           } else if (canceled === true) {
             reject(failure(cancelReason || "lost watcher waiting for delete"));
           }

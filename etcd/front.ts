@@ -2,7 +2,7 @@
 // (KV, Watch, Lease and others) on the node's `Replica`, bounds their calls in flight, and opens the port (wire/).
 
 import { Shares, type Runtime } from "../runtime/index.js";
-import type { KVReplica, KvStore, StoreClient } from "../kvraft/internal.js";
+import type { NodeKVServer, KvStore, StoreClient } from "../kvraft/internal.js";
 import type { ConnectionBudget, Keyring, Logger, Memory } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
 import { compactPeriodically } from "./auto-compaction.js";
@@ -29,7 +29,7 @@ export interface FrontOptions {
   readonly names: readonly string[];
   /** Holds the port's certificates, if it uses TLS. */
   readonly keyring: Keyring;
-  readonly server: KVReplica;
+  readonly server: NodeKVServer;
   /** A client of the same group. Its owner closes it after the front end. */
   readonly client: StoreClient;
   readonly runtime: Runtime;

@@ -251,7 +251,7 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     // Checking a lease's keys would wait until this replica has applied its backlog of entries. So the lease's owner
     // skips that check: its right to write each key was checked when the key was attached. It only has to be still
     // allowed to hold a lease (`checkGrant`).
-    if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) {
+    if (replica.server.replica.rsm.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) {
       rights.checkGrant();
     } else {
       await rights.checkLease("write", id, this.#call);

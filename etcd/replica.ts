@@ -19,7 +19,7 @@ import {
   QueryKind,
   Refused,
 } from "../kvraft/internal.js";
-import type { Branches, EtcdOp, EtcdTxnResult, KVReplica, KvStore, Query, StoreClient } from "../kvraft/internal.js";
+import type { Branches, EtcdOp, EtcdTxnResult, NodeKVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
 import { endEarly, MIN_SERVING_VERSION, type Call as ClientCall } from "../service/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
@@ -27,7 +27,7 @@ import type { Int64, ResponseHeader } from "./messages.js";
 import { SlicedReads, type Reader } from "./sliced-reads.js";
 
 export interface ReplicaOptions {
-  readonly server: KVReplica;
+  readonly server: NodeKVServer;
   /** A client of the same group, which tries this node first. */
   readonly client: StoreClient;
   readonly runtime: Runtime;
@@ -70,7 +70,7 @@ interface WriteStart {
 }
 
 export class Replica {
-  readonly server: KVReplica;
+  readonly server: NodeKVServer;
   readonly store: KvStore;
   readonly runtime: Runtime;
   /** Called after the store has applied entries or a snapshot. */
@@ -102,7 +102,7 @@ export class Replica {
     this.store = options.server.store;
     this.runtime = options.runtime;
     this.#reads = new SlicedReads(this);
-    this.server.onApplied = () => {
+    this.server.replica.rsm.onApplied = () => {
       this.onApplied?.();
       this.#wake();
     };
@@ -292,7 +292,7 @@ export class Replica {
    */
   whenReadable<T>(read: () => T | Promise<T>): T | Promise<T> {
     // If the server has to wait, it calls `timed` for a wait that has a timeout.
-    return this.server.whenReadable<T>(read, { timed: () => this.#untilReadable() });
+    return this.server.access.whenReadable<T>(read, { timed: () => this.#untilReadable() });
   }
 
   /**
@@ -312,7 +312,7 @@ export class Replica {
   /** Fails the waiting reads. The caller closes the client. */
   close(): void {
     this.#isClosed = true;
-    this.server.onApplied = undefined;
+    this.server.replica.rsm.onApplied = undefined;
     if (this.#timer !== undefined) this.runtime.clock.clearTimeout(this.#timer);
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
   }
@@ -333,7 +333,7 @@ export class Replica {
 
   /** Whether the store has a revision, and this replica may serve it. */
   get #isInitialized(): boolean {
-    return this.store.revision > 0 && this.server.isServing;
+    return this.store.revision > 0 && this.server.replica.state.isServing;
   }
 
   /**
@@ -361,7 +361,7 @@ export class Replica {
    */
   #until(condition: () => boolean, timeoutMs = REQUEST_TIMEOUT_MS): Promise<void> | undefined {
     if (this.#isClosed) return Promise.reject(etcdError("stopped"));
-    const isReady = (): boolean => this.server.isReadable && condition();
+    const isReady = (): boolean => this.server.access.isReadable && condition();
     if (isReady()) return undefined;
     const { clock } = this.runtime;
     this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);

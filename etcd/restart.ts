@@ -47,7 +47,7 @@ export function holdAfterRestart(options: RestartOptions): GrpcHold {
   };
 
   const reasonToEnd = (): string | undefined =>
-    server.isCurrent && (users === null || users.isCurrent()) ? "this node has caught up" : undefined;
+    server.replica.isCurrent && (users === null || users.isCurrent()) ? "this node has caught up" : undefined;
   const end = (reason = `this node has not caught up within ${MAX_HOLD_MS} ms`): void => {
     if (state === "on") logger.info({ reason }, "the etcd port takes gRPC clients");
     state = "over";

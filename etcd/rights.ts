@@ -162,7 +162,7 @@ export class CallerRights implements Rights {
       // Attaching a key that the lease's owner may not write would keep the owner from renewing the lease. This caller
       // could revoke the lease anyway, so a check against a stale replica is enough, and saves the read barrier.
       if (attaching.length === 0) return undefined;
-      const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
+      const lease = this.#replica.server.access.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
     }
     return this.#checkLeaseAfterBarrier(right, id, attaching, call);

@@ -14,7 +14,7 @@ import {
   SLICE_WORK,
   StepKind,
 } from "../kvraft/internal.js";
-import type { Branches, EtcdTxnResult, KVReplica, KvStore } from "../kvraft/internal.js";
+import type { Branches, EtcdTxnResult, NodeKVServer, KvStore } from "../kvraft/internal.js";
 import { errorOfFailure } from "./errors.js";
 
 /** Maximum large reads in progress. Each may hold the keys that it sorts, and a copy of the history. */
@@ -28,7 +28,7 @@ export interface Reader {
 
 /** The parts of `Replica` that the reads use. */
 interface ReadSource {
-  readonly server: KVReplica;
+  readonly server: NodeKVServer;
   readonly store: KvStore;
   readonly runtime: Runtime;
   whenReadable<T>(read: () => T | Promise<T>): T | Promise<T>;
@@ -64,7 +64,7 @@ export class SlicedReads {
   async run(txn: Branches, call: Reader | undefined, ignoresCompaction: boolean): Promise<EtcdTxnResult> {
     const holder = call?.holder ?? "";
     const { server, store } = this.#replica;
-    const unindexed = server.isReadable && !isPointRead(txn) ? changesToIndex(store.view, txn) : 0;
+    const unindexed = server.access.isReadable && !isPointRead(txn) ? changesToIndex(store.view, txn) : 0;
     if (unindexed > 0) await this.#indexHistory(unindexed, call);
 
     let hasSlot = false;
@@ -125,7 +125,7 @@ export class SlicedReads {
 
     return new Promise((resolve) => {
       this.#firstSlices.deferFor(holder, () => {
-        if (this.#replica.server.isReadable) {
+        if (this.#replica.server.access.isReadable) {
           resolve(this.#runFirstSlice(txn, ignoresCompaction));
         } else {
           resolve(this.#startWhenReadable(txn, holder, ignoresCompaction));

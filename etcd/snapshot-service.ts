@@ -92,7 +92,7 @@ class SnapshotStream implements Inbound<object> {
       const what = `this node is already sending ${MAX_SNAPSHOTS} snapshots; try again when one has finished`;
       throw new EtcdError(Status.resourceExhausted, `kvraft: ${what}`);
     }
-    const { view: writer, signal } = server.freeze(() => new SnapshotWriter(store, timeOfDay(runtime)));
+    const { view: writer, signal } = server.access.freeze(() => new SnapshotWriter(store, timeOfDay(runtime)));
     if (!this.#call.memory.correctResponse(writer.heapBytes)) throw etcdError("tooManyRequests");
     this.#sending.add(this);
     this.#replaced = signal;

@@ -2,7 +2,7 @@
 // store's process, and the directory's lock shows that the store is closed. Without this, each short run would give a
 // dead holder's lock its whole TTL.
 
-import { isLocalLeaseId, type Granted, type KVReplica } from "../kvraft/internal.js";
+import { isLocalLeaseId, type Granted, type NodeKVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { KvraftError } from "../runtime/index.js";
 
@@ -19,12 +19,12 @@ export type GatedEnd = ClientEnd & { readonly isOpen: () => boolean };
  * Returns an endpoint that passes no call on until the earlier store's leases are revoked. So it never revokes a lease
  * of its own clerk.
  */
-export function afterLocalLeases(end: ClientEnd, server: KVReplica): GatedEnd {
+export function afterLocalLeases(end: ClientEnd, server: NodeKVServer): GatedEnd {
   let isDone = false;
   let attempt: Promise<void> | undefined;
   const run = async (): Promise<void> => {
     try {
-      await server.endLeases(isOfClosedStore);
+      await server.host.endLeases(isOfClosedStore);
       isDone = true;
     } catch (error) {
       // The node may not lead yet.

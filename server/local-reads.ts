@@ -4,7 +4,6 @@
 
 import { minVersionOfQuery, QueryKind, type Query, type QueryResult } from "../kvraft/internal.js";
 import { decode, encode, ignoreExpected, Internal, type Runtime } from "../runtime/index.js";
-import { HANDLERS } from "../service/internal.js";
 import type { NodeShardServer } from "../shards/internal.js";
 import type { Group } from "./group/group.js";
 
@@ -41,9 +40,9 @@ export class LocalReads {
     const isOfKeys = typeof query === "string" || query[0] === QueryKind.entry || query[0] === QueryKind.list;
     if (!isOfKeys || !this.#hasTime()) return undefined;
     const server = this.#server;
-    if (this.#group.failure !== null || !server.isReadable || server.group.isSharded) return undefined;
-    if (typeof query !== "string" && minVersionOfQuery(query) > server.versions.cluster) return undefined;
-    const { host } = server[HANDLERS];
+    if (this.#group.failure !== null || !server.access.isReadable || server.group.isSharded) return undefined;
+    if (typeof query !== "string" && minVersionOfQuery(query) > server.replica.versions.cluster) return undefined;
+    const { host } = server.handlers;
     // The host may first have to expire the keys that ran out while the store was closed.
     if (host.prepare?.([query])?.catch(ignoreExpected) !== undefined) return undefined;
     const result = host.answer(query, undefined);

@@ -76,7 +76,7 @@ class Hub implements StreamHost {
     this.weights = new Shares(maxWatches);
     this.responses = new MemoryShare(memory);
     this.feed = new Feed(replica, new MemoryShare(memory), this.slice, () => this.#schedule());
-    this.#stopListening = replica.server.onDiverged(() => void this.#cancelAfterDivergence());
+    this.#stopListening = replica.server.access.onDiverged(() => void this.#cancelAfterDivergence());
   }
 
   open(stream: WatchStream): WatchStream {
@@ -150,7 +150,7 @@ class Hub implements StreamHost {
       this.#current = undefined;
     }
 
-    if (!this.replica.server.isReadable) return this.replica.server.whenReadable(this.#work);
+    if (!this.replica.server.access.isReadable) return this.replica.server.access.whenReadable(this.#work);
     this.slice.renew();
     this.#serveStreams();
     this.slice.renew();
@@ -173,7 +173,7 @@ class Hub implements StreamHost {
         if (stream === undefined) return;
         this.#queued.delete(stream);
         // The stream's work may span several slices. `freeze` registers it as a long read, which gives it a signal.
-        const longRead = this.replica.server.freeze(() => stream.work());
+        const longRead = this.replica.server.access.freeze(() => stream.work());
         this.#current = { stream, work: longRead.view, signal: longRead.signal };
       }
       const { stream, work } = this.#current;

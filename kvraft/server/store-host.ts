@@ -11,9 +11,10 @@
 // - If `answer` returns a promise, the other queries get their reply at once. The client then sends the unanswered
 //   query again as a long poll. So a read that waits for its key's overdue expiry does not delay reads of other keys.
 
-import { TimeSlicer, turnsOf, type TimerHandle } from "../../runtime/index.js";
+import { TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { ASK_AGAIN, type Host, type Permit } from "../../service/internal.js";
+import { ASK_AGAIN } from "../../service/internal.js";
+import type { Host, Permit, ServiceReplica, StateAccess, WallClocks } from "../../service/internal.js";
 import { hasSmallResult, setsTtl } from "../command-table.js";
 import {
   ChangesQueryAt,
@@ -21,6 +22,7 @@ import {
   EntryQueryAt,
   LeaseTtlQueryAt,
   ListQueryAt,
+  OpKind,
   QueryKind,
   RenewLeaseQueryAt,
   revisionOf,
@@ -34,15 +36,18 @@ import type {
   Query,
   QueryResult,
 } from "../commands.js";
-import type { WriteOp } from "../commands.js";
+import type { LeaderOp, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
+import type { Granted } from "../store/leases/leases.js";
 import { list } from "../store/reads.js";
-import { LeaseExpiry, type LeaseExpiryOptions, type RenewalRecord } from "./lease-expiry.js";
+import { LeaseExpiry, type RenewalRecord } from "./lease-expiry.js";
 import { withOwners } from "./lease-guard.js";
 import { ListSeeker } from "./list-seeker.js";
+import { maxReplyBytesOf, type KVServerOptions } from "./options.js";
 import { recalledPoll, withRecall } from "./recalls.js";
+import { reserveShareOf } from "./reserve-shares.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
 import { leasesPage, sizesPage } from "./survey-pages.js";
@@ -57,28 +62,39 @@ import { HAS_STREAMS, hasStreamKind, type StreamQuery } from "../stream-protocol
 const IDLE_POLL_MS = 2000;
 /** The history from a snapshot is decoded this long after a start, so that a short-lived program never pays for it. */
 const DECODE_DELAY_MS = 100;
+/** After a ReadIndex query, the leader tells its followers of every commit for this long. */
+const ANNOUNCE_COMMITS_MS = 5000;
+/** `endLeases` names this many leases in one entry. */
+const LEASES_PER_ENTRY = 1000;
 /** The lease id of a key that has no lease. */
 const NO_LEASE = 0;
 
 type ChangesQuery = Extract<Query, readonly [typeof QueryKind.changes, ...unknown[]]>;
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
-/** What a `StoreHost` needs from its server: the replicated log, its leadership, and the clocks. */
-export interface HostContext extends Omit<LeaseExpiryOptions, "leases"> {
+export type KvReplica = ServiceReplica<WriteOp, WriteResult, Query, QueryResult>;
+
+/** What all hosts of one server share. */
+export interface HostContext {
+  readonly replica: KvReplica;
+  readonly options: KVServerOptions;
   readonly throttle: TtlThrottle;
-  readonly clusterVersion: () => number;
-  /** Whether the leader records the caller as the owner of each lease. */
-  readonly hasOwners: boolean;
-  /** Returns a promise unless this leader has applied all entries of earlier leaders. */
-  readonly catchUp: () => Promise<unknown> | null;
-  /** Undefined for a shard, whose followers serve no reads. */
-  readonly readIndex: (() => number) | undefined;
+  /** Undefined if TTLs stand still while there is no leader. */
+  readonly wallClocks: WallClocks | undefined;
 }
+
+/** Wraps a write of a shard's host in the command that takes it to that shard. */
+type Route = (op: WriteOp | LeaderOp) => unknown;
 
 export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly store: KvStore;
   readonly streams: StreamHub;
   readonly context: HostContext;
+  readonly #replica: KvReplica;
+  readonly #access: StateAccess;
+  readonly #clock: Clock;
+  /** Undefined unless the store is a shard. */
+  readonly #route: Route | undefined;
   readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
   #decodeTimer: TimerHandle | undefined;
@@ -91,15 +107,19 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #indexing: Promise<void> | undefined;
   readonly #seeker: ListSeeker;
 
-  constructor(streams: StreamHub, context: HostContext) {
+  constructor(streams: StreamHub, context: HostContext, route?: Route) {
     const { store } = streams;
     this.store = store;
     this.streams = streams;
     this.context = context;
-    this.#slicer = new TimeSlicer(1, turnsOf(context.clock));
+    this.#replica = context.replica;
+    this.#access = context.replica.rsm.access;
+    this.#clock = context.options.runtime.clock;
+    this.#route = route;
+    this.#slicer = new TimeSlicer(1, turnsOf(this.#clock));
     this.#seeker = new ListSeeker(store);
 
-    this.#expiry = new LeaseExpiry({ ...context, leases: () => store.leases });
+    this.#expiry = this.#newExpiry(context);
     store.leases.listener = this.#expiry;
     this.#expiry.startOrStop();
 
@@ -107,7 +127,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     store.watchers.onFirst = () => this.#startIdleTimer();
 
     // Streams must not read a half-applied entry, and miss changes if a snapshot replaces the state.
-    streams.replica = context.replica;
+    streams.replica = this.#access;
     store.hooks.onRestore = () => streams.reset();
 
     // The store has no timers, so it asks its host to run the work that it has put off.
@@ -117,27 +137,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     store.hooks.onSavedHistory = () => this.#decodeHistoryIn(DECODE_DELAY_MS);
   }
 
-  get expiryLagMs(): number {
-    return this.#expiry.lagMs;
-  }
-
-  /** Whether this leader has deleted every key that expired over `agoMs` ago, also during downtime. */
-  hasExpiredAll(agoMs: number): boolean {
-    return this.#expiry.untilCaughtUp() === null && this.#expiry.lagMs <= agoMs;
-  }
-
-  recordRenewals(record: RenewalRecord): void {
-    this.#expiry.renewalRecord = record;
-  }
-
-  keepLeases(isHeldHere: (id: number | bigint) => boolean): void {
-    this.#expiry.isHeldHere = isHeldHere;
-  }
-
   /** Call it whenever this server may have gained or lost leadership. */
   onStateChange(): void {
     this.#expiry.startOrStop();
-    if (this.context.leadingTerm() === 0) this.releaseWatches();
+    if (this.#replica.leadingTerm === 0) this.releaseWatches();
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again. */
@@ -149,10 +152,74 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
     this.#expiry.close();
-    if (this.#idleTimer !== undefined) this.context.clock.clearTimeout(this.#idleTimer);
-    if (this.#decodeTimer !== undefined) this.context.clock.clearTimeout(this.#decodeTimer);
+    if (this.#idleTimer !== undefined) this.#clock.clearTimeout(this.#idleTimer);
+    if (this.#decodeTimer !== undefined) this.#clock.clearTimeout(this.#decodeTimer);
     this.#isClosed = true;
     this.#slicer.clear();
+  }
+
+  // ---- leases -------------------------------------------------------------------------------------------------------
+
+  #newExpiry({ replica, options, throttle, wallClocks }: HostContext): LeaseExpiry {
+    return new LeaseExpiry({
+      clock: this.#clock,
+      replica: this.#access,
+      throttle,
+      wallClocks,
+      maxEntryBytes: maxReplyBytesOf(options),
+      writers: options.guard?.writers,
+      leases: () => this.store.leases,
+      leadingTerm: () => replica.leadingTerm,
+      readBarrier: () => replica.rsm.read(() => null),
+      propose: (op) => this.#commit(op),
+      // Unlike Raft, Paxos can commit an earlier leader's expiry late. Expiry asks as soon as this leader has a lease.
+      // If the leader has caught up by then, its leases are all new, so that such an entry cannot name them.
+      isFenced: () => replica.raft.service.name === "Raft" || replica.catchUp.isDone,
+    });
+  }
+
+  #commit(op: WriteOp | LeaderOp): Promise<unknown> {
+    const command = this.#route?.(op) ?? op;
+    return this.#replica.commit(command as WriteOp);
+  }
+
+  get expiryLagMs(): number {
+    return this.#expiry.lagMs;
+  }
+
+  /**
+   * Whether this leader has deleted every key that expired over `agoMs` ago, also during downtime. The state must have
+   * all entries of earlier terms.
+   */
+  hasExpiredAll(agoMs: number): boolean {
+    return this.#expiry.untilCaughtUp() === null && this.#expiry.lagMs <= agoMs;
+  }
+
+  /** Call it before this server leads. */
+  recordRenewals(record: RenewalRecord): void {
+    this.#expiry.renewalRecord = record;
+  }
+
+  /** Keeps a lease from expiring for as long as a Clerk in this process holds it. */
+  keepLeases(isHeldHere: (id: number | bigint) => boolean): void {
+    this.#expiry.isHeldHere = isHeldHere;
+  }
+
+  /**
+   * Ends the leases that `shouldEnd` selects, and deletes their keys. The TTLs of single keys are not offered to
+   * `shouldEnd`. Rejects as `Rsm.read` and `Rsm.submit` do.
+   */
+  async endLeases(shouldEnd: (lease: Granted) => boolean): Promise<void> {
+    const ids = await this.#replica.rsm.read(() => {
+      // `objects` is the table of all leases but the packed TTLs of single keys.
+      const selected = this.store.leases.objects.filter((lease) => shouldEnd(lease));
+      return selected.map(({ id }) => id);
+    });
+
+    for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
+      const batch = ids.slice(at, at + LEASES_PER_ENTRY);
+      await this.#commit([OpKind.expire, this.#replica.leadingTerm, batch]);
+    }
   }
 
   // ---- answering queries --------------------------------------------------------------------------------------------
@@ -175,7 +242,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
       case QueryKind.changes:
         return this.#changes(query);
       case QueryKind.readIndex:
-        return this.context.readIndex ? this.context.readIndex() : this.store.query(query);
+        // The followers of a shard serve no reads.
+        return this.#route === undefined ? this.#readIndex() : this.store.query(query);
       case QueryKind.leaseTtl:
         return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
       case QueryKind.sizes:
@@ -185,6 +253,15 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
       default:
         return this.store.query(query);
     }
+  }
+
+  /**
+   * Answers a follower's ReadIndex query with the applied index. The follower will wait until it has applied that
+   * index, and will probably serve more reads and watches. So for a while, the leader announces each commit at once.
+   */
+  #readIndex(): number {
+    this.#replica.raft.announceCommits?.(ANNOUNCE_COMMITS_MS);
+    return this.#replica.lastApplied;
   }
 
   #list(query: ListQuery): QueryResult {
@@ -209,14 +286,14 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Answers a probe (see `isProbe`), or the long poll that a watch of 0.13.0 sends after a restore. */
   #changes(query: ChangesQuery): QueryResult | Promise<QueryResult> {
     const { recall } = this.store.hooks;
-    const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.context.clock);
+    const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.#clock);
     if (recalled !== undefined) return recalled;
 
     const result = this.store.query(query);
     if (!isProbe(query)) return result;
 
     // The public type `QueryResult` does not include the last two fields of a probe's reply.
-    return [...(result as ChangesResult), HAS_STREAMS, this.context.clusterVersion()] as never;
+    return [...(result as ChangesResult), HAS_STREAMS, this.#replica.versions.cluster] as never;
   }
 
   /**
@@ -325,7 +402,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
       return this.#indexing;
     }
     const areListsReady = this.#seeker.seek(queries);
-    return areListsReady ? null : this.context.clock.sleep(0);
+    return areListsReady ? null : this.#clock.sleep(0);
   }
 
   // ---- writes -------------------------------------------------------------------------------------------------------
@@ -342,13 +419,23 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
     // Without wall clocks, TTLs stand still while there is no leader, so none has run out meanwhile.
     if (this.context.wallClocks === undefined) return null;
-    return this.context.catchUp() ?? this.#expiry.untilCaughtUp(ops);
+    const { catchUp } = this.#replica;
+    return catchUp.isDone ? this.#expiry.untilCaughtUp(ops) : catchUp.wait();
   }
 
   /** Adds the leader's timestamp to each write that sets a TTL, and the caller as the owner of each new lease. */
   annotate(ops: readonly (WriteOp | null)[], caller: Caller | undefined): readonly (WriteOp | null)[] {
     const stamped = ops.some(setsTtl) ? ops.map((op) => this.stamped(op)) : ops;
-    return caller && this.context.hasOwners ? withOwners(stamped, caller) : stamped;
+    return caller && this.hasOwners ? withOwners(stamped, caller) : stamped;
+  }
+
+  /** Whether the leader records the caller as the owner of each lease. */
+  get hasOwners(): boolean {
+    return this.context.options.guard?.writablePrefix !== undefined;
+  }
+
+  reserveShareOf(op: WriteOp): number | undefined {
+    return reserveShareOf(op);
   }
 
   hasSmallResult(op: WriteOp): boolean {
@@ -365,19 +452,19 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #indexHistory(): Promise<void> {
     return new Promise((resolve) => {
       const index = (): void => {
-        if (!this.context.replica.isReadable) return this.context.replica.whenReadable(index);
+        if (!this.#access.isReadable) return this.#access.whenReadable(index);
         const hasMore = this.store.history.index(MAX_INDEXED_AT_ONCE);
-        if (hasMore) return void this.context.clock.setTimeout(index, 0);
+        if (hasMore) return void this.#clock.setTimeout(index, 0);
         this.#indexing = undefined;
         resolve();
       };
-      this.context.clock.setTimeout(index, 0);
+      this.#clock.setTimeout(index, 0);
     });
   }
 
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   readonly #work = (): void => {
-    if (!this.context.replica.isReadable) return this.context.replica.whenReadable(this.#work);
+    if (!this.#access.isReadable) return this.#access.whenReadable(this.#work);
     const hasMore = this.store.work();
     if (hasMore) this.#slicer.defer(this.#work);
   };
@@ -385,11 +472,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Decodes the saved history, one chunk in each turn of the event loop. */
   #decodeHistoryIn(ms: number): void {
     const decode = (): void => {
-      if (!this.context.replica.isReadable) return this.context.replica.whenReadable(decode);
+      if (!this.#access.isReadable) return this.#access.whenReadable(decode);
       const hasMore = this.store.history.decodeSaved();
       if (hasMore) this.#decodeHistoryIn(0);
     };
-    if (!this.#isClosed) this.#decodeTimer = this.context.clock.setTimeout(decode, ms);
+    if (!this.#isClosed) this.#decodeTimer = this.#clock.setTimeout(decode, ms);
   }
 
   /**
@@ -397,7 +484,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    * disappeared.
    */
   #startIdleTimer(): void {
-    this.#idleTimer ??= this.context.clock.setTimeout(() => {
+    this.#idleTimer ??= this.#clock.setTimeout(() => {
       this.#idleTimer = undefined;
       // `turn` gives an empty reply to each poll that was already waiting at its previous call.
       this.store.watchers.turn(this.store.revision + 1);

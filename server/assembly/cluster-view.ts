@@ -28,7 +28,7 @@ export function clusterViewOf(
 ): ClusterView {
   // A group that began empty may since have received an old cluster's log.
   const isUnused = ({ service, wasEmpty }: Group): boolean =>
-    wasEmpty && (service.lastApplied === 0 || service.isServing);
+    wasEmpty && (service.lastApplied === 0 || service.state.isServing);
   return {
     // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just
     // added.

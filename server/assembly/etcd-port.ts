@@ -3,7 +3,7 @@
 // The "front" is that module's server.
 
 import type { Front, HostMember } from "../../etcd/index.js";
-import type { KVReplica } from "../../kvraft/internal.js";
+import type { NodeKVServer } from "../../kvraft/internal.js";
 import { UnsafeBindError, type Memory } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedNode } from "../config/config.js";
@@ -77,7 +77,7 @@ export async function loadEtcdPort(
     };
 
     // 2. Collect what the front needs from the node.
-    const server = group.kv as KVReplica;
+    const server = group.kv as NodeKVServer;
     const metrics = parts.metrics ?? parts.makeMetrics();
     const auth = authHostOf(parts);
     const options = {

@@ -40,7 +40,7 @@ export function claimMachines(node: Node): void {
 export function releaseMachines(node: Node, startedGroups: ReadonlyMap<string, Group>): void {
   for (const [group, machine] of Object.entries(node.options.stateMachines ?? {})) {
     // A restored snapshot does no harm, because the next start restores it again.
-    const appliedCommands = startedGroups.get(group)?.service.newCommands ?? 0;
+    const appliedCommands = startedGroups.get(group)?.service.state.newCommands ?? 0;
     const own = ownObjectOf(machine);
     if (claims.get(own) === node && appliedCommands === 0) claims.delete(own);
   }

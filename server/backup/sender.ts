@@ -10,13 +10,13 @@
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError, onAbort, poll } from "../../runtime/index.js";
-import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
-import { StateMachineError, type ReadableState } from "../../service/internal.js";
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { StateMachineError, type ServiceReplica } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { LAST_COPY, type GroupStatus } from "../protocol/status.js";
 import { BusyError, isUser, type Access } from "../users/access.js";
-import { buffersOf, buffersOfPresent, Capture, PIECE_BYTES, type Capturable } from "./capture.js";
+import { buffersOf, buffersOfPresent, Capture, PIECE_BYTES } from "./capture.js";
 import { BackupError } from "./errors.js";
 import { loadEtcdWriter } from "./etcd-format.js";
 import {
@@ -54,11 +54,7 @@ export interface SendingGroup {
   /** The key/value server, if the group has one. A backup looks into it only if it is a `NodeShardServer`. */
   readonly kv?: object | null;
   readonly raft: { getState(): { readonly term: number } };
-  readonly service: ReadableState & {
-    readonly state: Capturable;
-    readonly lastApplied: number;
-    read<T>(query: () => T, options?: CallOptions): Promise<T>;
-  };
+  readonly service: ServiceReplica;
   status(): GroupStatus;
 }
 
@@ -202,11 +198,11 @@ export class BackupSender {
       (this.#transfers.get(key) ?? this.#beginTransfer(key, name as string, group, freeze, isEtcd)).opened;
     const openAsLeader = async (): Promise<Opened> => {
       if (store !== undefined) await this.#awaitExpiry(store);
-      return await service.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS });
+      return await service.rsm.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS });
     };
     // The leader first passes a read barrier. A backup from memory takes the state as it is.
     return access.operate(caller, `${OPERATION} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
-      isFromMemory ? Promise.resolve(service.whenReadable(openTransfer, {})) : openAsLeader(),
+      isFromMemory ? Promise.resolve(service.rsm.access.whenReadable(openTransfer, {})) : openAsLeader(),
     );
   }
 
@@ -245,7 +241,7 @@ export class BackupSender {
 
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
     // `signal` aborts if the frozen state becomes invalid.
-    const { view: chunks, signal } = service.freeze(freeze);
+    const { view: chunks, signal } = service.rsm.access.freeze(freeze);
     const capture = new Capture(chunks, clock, pieceBytes);
     const stopListening = onAbort(signal, () => this.#release(key));
 
@@ -334,7 +330,7 @@ function refusalOf({ code, message }: KvraftError, group: SendingGroup | undefin
 
 /** The memory of a node whose files are gone may be the last copy, so a backup may read it without a leader. */
 function mayBackUpFromMemory({ suspension, service }: SendingGroup): boolean {
-  return Boolean(suspension?.cause) && service.isReadable;
+  return Boolean(suspension?.cause) && service.rsm.access.isReadable;
 }
 
 /**

@@ -14,7 +14,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { callPeer, makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import type { ReplicatedService } from "../../service/internal.js";
+import type { ServiceReplica } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import { isConclusive, majorityDigest, REPLICA_SERVICE, verdictOn } from "../protocol/comparison.js";
 import type { ComparisonStatus, Sources } from "../protocol/comparison.js";
@@ -64,7 +64,7 @@ export interface Digests {
 
 export interface ComparerOptions {
   readonly group: string;
-  readonly replica: ReplicatedService<unknown, unknown, unknown, unknown>;
+  readonly replica: ServiceReplica;
   /** Returns the endpoint of a member's replica, including this node's own. */
   readonly endOf: (id: number) => ClientEnd | undefined;
   /** The pause between two comparisons. 0 leaves only those that an operator asks for. */
@@ -186,7 +186,7 @@ export class Comparer {
   #digestAt(index: number): DigestReply {
     const { replica } = this.#options;
     const isHashing = this.#latest?.index === index && !this.#latest.isDone;
-    const isBehind = replica.lastApplied < index && !replica.isRebuilding;
+    const isBehind = replica.lastApplied < index && !replica.rsm.rebuild.isActive;
     return this.#digests.get(index) ?? { digest: null, isPending: isHashing || isBehind };
   }
 
@@ -213,7 +213,7 @@ export class Comparer {
   /** Resolves to null if this node does not lead, or does not serve yet. */
   async #propose(isUrgent: boolean): Promise<number | null> {
     const { replica } = this.#options;
-    if (!this.#log.getState().isLeader || !replica.isServing) return null;
+    if (!this.#log.getState().isLeader || !replica.state.isServing) return null;
     return (await replica.compare(isUrgent).catch(ignoreExpected)) ?? null;
   }
 
@@ -283,7 +283,7 @@ export class Comparer {
     // A view that later entries could change is hashed without pauses.
     const share = replica.state.hasStableSnapshots ? paced : 1;
 
-    const frozen = replica.freeze(() => replica.state.canonicalSnapshot());
+    const frozen = replica.rsm.access.freeze(() => replica.state.canonicalSnapshot());
     // `frozen.signal` aborts if the replica's state is replaced, for example by a snapshot. That cancels the
     // comparison.
     const stopListening = onAbort(frozen.signal, () => this.#cancel.abort());

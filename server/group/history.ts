@@ -3,7 +3,7 @@
 //
 // A node that is short of disk space, or has no etcd port, puts at most 16 MiB of history into its snapshots.
 
-import type { KVReplica, Retention } from "../../kvraft/internal.js";
+import type { NodeKVServer, Retention } from "../../kvraft/internal.js";
 import { type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -41,7 +41,7 @@ function evictionWarning(group: string, clock: Clock, logger: Logger): Retention
 }
 
 /** Returns how many bytes of history the next snapshot may hold: all, the part within the cluster's limit, or none. */
-export function savedHistoryBytes(server: KVReplica, space: GroupSpaceGate): number {
+export function savedHistoryBytes(server: NodeKVServer, space: GroupSpaceGate): number {
   const { historyBytes, limits } = server.status();
   const isLasting = server.store.hooks.retention?.lastsUntilCompacted === true;
   if (space.hasRoomForHistory(historyBytes)) return Infinity;

@@ -77,7 +77,7 @@ export class Integrity {
       if (leader === null) return undefined;
       // The service has no no-op command, but closing a session that was never opened adds an entry and changes
       // nothing.
-      return options.endOf(leader)?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
+      return options.endOf(leader)?.call(`${replica.options.name}.${Method.endSession}`, NEVER_OPENED);
     };
     this.logNoop = logNoop;
 
@@ -85,7 +85,7 @@ export class Integrity {
     if (storage !== null) {
       // A node's own storage always has the optional methods for scrubbing.
       const files = storage.durable as ScrubberOptions["storage"];
-      const scrubber = new Scrubber({ ...options, storage: files, logNoop });
+      const scrubber = new Scrubber({ ...options, replica: replica.rsm, storage: files, logNoop });
       storage.durable.onDamage = (error) => scrubber.onDamage(error);
       this.#scrubber = scrubber;
     }
@@ -102,7 +102,7 @@ export class Integrity {
       onDiverged: (index, majority) => this.#onDiverged(index, majority),
     });
 
-    const replaceFiles = (): Promise<void> => this.#scrubber?.replaceAll() ?? replica.snapshot();
+    const replaceFiles = (): Promise<void> => this.#scrubber?.replaceAll() ?? replica.rsm.snapshot();
     this.#rebuilder = new Rebuilder({
       ...options,
       comparer: this.#comparer,
@@ -123,7 +123,7 @@ export class Integrity {
   /** Whether the state is this replica's own, or a copy that independent replicas have confirmed. */
   get isConfirmed(): boolean {
     const { replica } = this.#options;
-    return replica.isServing && !replica.isRebuilding && !this.#lineage.isCopy;
+    return replica.state.isServing && !replica.rsm.rebuild.isActive && !this.#lineage.isCopy;
   }
 
   /** Call it for each snapshot, before the storage gets it. */
@@ -168,7 +168,7 @@ export class Integrity {
     const differsAgain = comparison !== null && comparison.index === this.#unrepaired.index;
     return {
       comparison: differsAgain ? { ...comparison, differsAgain: true } : comparison,
-      isRebuilding: this.#options.replica.isRebuilding,
+      isRebuilding: this.#options.replica.rsm.rebuild.isActive,
       // Despite its name, `rebuilds` counts each time that the replica has diverged, even if it was not rebuilt.
       rebuilds: this.#rebuilder.count + this.#unrepaired.count,
       badSnapshots: this.#badSnapshots,
@@ -206,7 +206,7 @@ export class Integrity {
   }
 
   #rebuild(majority: readonly number[], why: string): void {
-    if (!this.#options.replica.isRebuilding) this.#unconfirmedRebuilds++;
+    if (!this.#options.replica.rsm.rebuild.isActive) this.#unconfirmedRebuilds++;
     this.#rebuilder.begin(majority, why);
   }
 

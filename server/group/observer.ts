@@ -5,7 +5,7 @@
 // - `GroupWatcher` is the interface of the hooks that wrap a group's parts. Tests implement it too.
 // - `GroupWatch` is the default `GroupWatcher`, which measures the times and reports them to a `GroupObserver`.
 
-import type { KVReplica } from "../../kvraft/internal.js";
+import type { NodeKVServer } from "../../kvraft/internal.js";
 import { Internal, runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
 import { stepsOfEntry, type LogPosition, type MakeLog, type Replicated } from "../../service/internal.js";
 import { fieldsOf, withWrite, type DurableStorage, type Storage, type StorageWrite } from "../../storage/index.js";
@@ -35,7 +35,7 @@ export interface GroupWatcher {
   /** Wraps the factory of the engine. */
   engine?(make: MakeLog): MakeLog;
   /** Called once the group has started. `kv` is null if the group has a custom state machine. */
-  begun?(kv: KVReplica | null): void;
+  begun?(kv: NodeKVServer | null): void;
 }
 
 /** Wraps a disk to time its syncs. */

@@ -6,7 +6,7 @@
 
 import { withTransferOptions } from "../../consensus/index.js";
 import { Internal, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
-import type { CopyStore, ReplicatedService, StateCopy } from "../../service/internal.js";
+import type { CopyStore, ServiceReplica, StateCopy } from "../../service/internal.js";
 import type { Directory, DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Comparer } from "./comparer.js";
@@ -35,7 +35,7 @@ export async function readMarker(directory: Directory, names: readonly string[])
 export interface RebuilderOptions {
   readonly group: string;
   readonly myid: number;
-  readonly replica: ReplicatedService<unknown, unknown, unknown, unknown>;
+  readonly replica: ServiceReplica;
   readonly comparer: Comparer;
   /** Null without persistence. */
   readonly storage: { readonly directory: Directory | null; readonly durable: DurableStorage } | null;
@@ -78,7 +78,7 @@ export class Rebuilder {
    */
   begin(majority: readonly number[], why: string): void {
     const { group, logger, replica } = this.#options;
-    if (replica.isRebuilding) return;
+    if (replica.rsm.rebuild.isActive) return;
     logger.error({ group }, `${why}; it serves nothing until it has copied the state of the majority`);
     this.#trusted = majority;
     this.count++;
@@ -89,7 +89,7 @@ export class Rebuilder {
   async #rebuild(ordinal: number): Promise<void> {
     const { group, logger, replaceFiles, replica } = this.#options;
     // This call makes the replica stop serving. It then asks for a copy of the state beyond the log index `afterIndex`.
-    const rebuilt = replica.rebuild((afterIndex) => this.#fetch(afterIndex));
+    const rebuilt = replica.rsm.rebuild.start((afterIndex) => this.#fetch(afterIndex));
     const bytes = Buffer.from(this.#trusted.join(","));
     this.#changeMarker(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
     await Promise.all([rebuilt, this.#avoidLeading()]);
@@ -118,7 +118,7 @@ export class Rebuilder {
     const { clock, replica } = this.#options;
     const { raft } = replica;
     await poll(clock, { intervalMs: LEADER_POLL_MS, signal: this.#stopped.signal }, async () => {
-      if (!replica.isRebuilding) return true;
+      if (!replica.rsm.rebuild.isActive) return true;
       const options = withTransferOptions({ among: this.#trusted });
       if (raft.getState().isLeader) await raft.transferLeadership(undefined, options).catch(() => raft.stepDown());
       return false;

@@ -1,8 +1,9 @@
 // Builds the parts of a `GroupStatus` (../protocol/status.ts) from a group's log, disk, store and shards.
 // `Group.status` combines them.
 
-import { maxBytesOf, type KVReplica, type KVServerStatus } from "../../kvraft/internal.js";
+import { maxBytesOf, type KVServerStatus } from "../../kvraft/internal.js";
 import { Internal } from "../../runtime/index.js";
+import type { ServiceReplica } from "../../service/internal.js";
 import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
@@ -24,9 +25,7 @@ type OtherField =
   | "badSnapshots";
 
 /** Returns the fields of a group's status that come from its replicated log. */
-export function replicaStatus(
-  service: Pick<KVReplica, "raft" | "isCaughtUp" | "versions">,
-): Omit<GroupStatus, OtherField> {
+export function replicaStatus(service: ServiceReplica): Omit<GroupStatus, OtherField> {
   const raft = service.raft.status();
   return {
     role: raft.role,

@@ -3,7 +3,7 @@
 // replies. On a node without a disk, the same periodic poll also warns if a store is about to outgrow the memory.
 
 import { Internal } from "../../runtime/index.js";
-import { HANDLERS, type MemoryReport, type StateLimits } from "../../service/internal.js";
+import { type MemoryReport, type StateLimits } from "../../service/internal.js";
 import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
@@ -37,7 +37,7 @@ export class MemoryReports {
       if (kv === null) continue;
       // The proposer is the internal part of a service that writes a leader's entries. It asks `limitPolicy` which
       // limits to put into force.
-      const { proposer } = kv[HANDLERS];
+      const { proposer } = kv.replica;
       proposer.limitPolicy = () => this.#limitsOf(kv);
       kv.raft.onStateChange(() => this.#onStateChange(kv));
       this.#onStateChange(kv);
@@ -56,7 +56,7 @@ export class MemoryReports {
   #updateSoleVoters(): void {
     for (const server of this.#led.keys()) {
       // Limits that a setting gives have no bound on the heap.
-      const hasDefaultLimits = server.limits.heapBytes !== undefined;
+      const hasDefaultLimits = server.replica.state.limits.heapBytes !== undefined;
       if (server.raft.status().members.length === 1 && hasDefaultLimits) this.#update(server);
     }
   }
@@ -68,7 +68,7 @@ export class MemoryReports {
   }
 
   #update(server: NodeShardServer): void {
-    if (server.isServing) this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
+    if (server.replica.state.isServing) this.#inBackground(server, () => server.replica.proposer.updateLimits());
   }
 
   #onStateChange(server: NodeShardServer): void {
@@ -97,7 +97,7 @@ export class MemoryReports {
       leader: { id, incarnation: identity.memberIncarnation, ...memoryOf(config, runtime) },
       heard: [...(this.#led.get(server)?.values() ?? [])],
       // The basis is the set of reports from which the limits in force were derived. It is in the log with them.
-      logged: server.limits[Internal.basis],
+      logged: server.replica.state.limits[Internal.basis],
       lists: [committed, latest],
       store,
       // `maxMemoryBytes` states this node's own memory, so it must not override the memory that a member has reported.

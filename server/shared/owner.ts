@@ -2,11 +2,11 @@
 // revokes the leases that have run out, and then serves the other processes (the guests) on a local socket.
 // participant.ts calls `becomeOwner` once it holds the directory's lock.
 
-import { maxBytesOf, type KVReplica } from "../../kvraft/internal.js";
+import { maxBytesOf, type NodeKVServer } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
 import { roundOf } from "../../paxos/internal.js";
 import { ignoreExpected, poll, type DiskLock } from "../../runtime/index.js";
-import { HANDLERS, MIN_SERVING_VERSION } from "../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../service/internal.js";
 import { socketAddressesIn } from "../../storage/index.js";
 import { listen } from "../../transport/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
@@ -131,8 +131,8 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
  */
 async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, signal: AbortSignal): Promise<void> {
   const { directory, runtime, isCommand } = sharing;
-  const server = group.kv as KVReplica;
-  server.recordRenewals(ledger);
+  const server = group.kv as NodeKVServer;
+  server.host.recordRenewals(ledger);
   // A `kvraft` command owns the store only briefly, so it must not replace the application's size limits with its own.
   if (isCommand) keepLimits(server);
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);
@@ -143,7 +143,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   const elections = (): number => (isPaxos ? roundOf(group.raft.getState().term) : group.raft.getState().term);
   const begin = async (): Promise<boolean> => {
     await server.read(() => ledger.begin(server.store.leases.objects, elections()), { signal });
-    await server.endLeases((lease) => isOfClosedStore(lease) || ledger.remainingMs(lease) <= 0);
+    await server.host.endLeases((lease) => isOfClosedStore(lease) || ledger.remainingMs(lease) <= 0);
     return true;
   };
 
@@ -163,23 +163,24 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
  * A leader normally writes its own size limits into the log. This makes it adopt those that are in the log already. A
  * `valueBytes` of Infinity means that the log has none yet, and the leader's own limits then apply.
  */
-function keepLimits(server: KVReplica): void {
-  const { proposer } = server[HANDLERS];
+function keepLimits(server: NodeKVServer): void {
+  const { proposer } = server.replica;
   const defaults = proposer.limits;
   // The limits are read once, because this leader raises those in the log whenever it uses the reserve.
   let kept: typeof defaults | undefined;
-  proposer.limitPolicy = () => (kept ??= server.limits.valueBytes === Infinity ? defaults : server.limits);
+  proposer.limitPolicy = () =>
+    (kept ??= server.replica.state.limits.valueBytes === Infinity ? defaults : server.replica.state.limits);
 }
 
 /**
  * Whether the store has nearly reached a limit that an owner with a larger heap would raise. It uses this process's
  * limits, because those in the log may still be the previous owner's. `given` has `DEFAULT_LIMIT` for an unset option.
  */
-function needsLargerHeap(server: KVReplica, given: Sharing["limits"]): boolean {
+function needsLargerHeap(server: NodeKVServer, given: Sharing["limits"]): boolean {
   // A size limit that the application has set does not depend on the heap.
   if (given["maxStateBytes"] !== DEFAULT_LIMIT) return false;
 
-  const { limits } = server[HANDLERS].proposer;
+  const { limits } = server.replica.proposer;
   const status = server.status();
   // If the application has set a memory limit, a larger heap helps only if the heap itself is nearly used up.
   if (given["maxMemoryBytes"] !== DEFAULT_LIMIT && limits.heapBytes !== undefined) {
@@ -189,13 +190,13 @@ function needsLargerHeap(server: KVReplica, given: Sharing["limits"]): boolean {
 }
 
 function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => void): Server {
-  const server = node.groupOf(DEFAULT_GROUP).kv as KVReplica;
+  const server = node.groupOf(DEFAULT_GROUP).kv as NodeKVServer;
   const services = new Server();
   services.addService(node.backups.service);
   services.addService(
     makeService(OWNER_SERVICE, {
       Status: (): OwnerStatus => ({
-        clusterVersion: server.versions.cluster,
+        clusterVersion: server.replica.versions.cluster,
         historyBytes: server.status().historyBytes,
         needsLargerHeap: needsLargerHeap(server, limits),
       }),

@@ -145,7 +145,9 @@ export class GroupSpace {
     // A state is no larger than the snapshot and the log that led to it. That bound is all that is known of a custom
     // state machine (`kv` is null), and of a state that is still being restored.
     const upperBound = this.#storage.stats().snapshotBytes + raft.stateSize();
-    return OVERHEAD_BYTES + (kv === null || service.isRestoring ? upperBound : Math.min(upperBound, this.#stateBytes));
+    return (
+      OVERHEAD_BYTES + (kv === null || service.rsm.isRestoring ? upperBound : Math.min(upperBound, this.#stateBytes))
+    );
   }
 
   /** Whether the snapshot on disk is larger than one without the history would be. */
@@ -263,7 +265,7 @@ export class GroupSpace {
     const index = storage.closedIndex ?? 0;
 
     // 2. Wait until the closed segments are applied.
-    const hasApplied = (): boolean => service.lastApplied >= index && !service.isRestoring;
+    const hasApplied = (): boolean => service.lastApplied >= index && !service.rsm.isRestoring;
     const isAppliedInTime = await until(hasApplied);
     // The segment may end with a change of members, which the state machine never sees, so give it later entries to
     // apply. Do not try that with a blocked log: on a single node, those entries could not commit.
@@ -300,7 +302,7 @@ export class GroupSpace {
   /** Whether a compaction takes its snapshot. `isComplete` says whether the closed segments are applied. */
   #shouldSnapshot(isComplete: boolean): boolean {
     const { raft, service } = this.group;
-    if (service.isRestoring || this.replay.awaitsCopy) return false;
+    if (service.rsm.isRestoring || this.replay.awaitsCopy) return false;
     if (isComplete || this.isBlocked) return true;
 
     // This snapshot cannot free the segments. If it is larger than the last, it could take the room of the one that

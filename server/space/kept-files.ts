@@ -156,14 +156,14 @@ export class KeptFiles {
     const group = this.#options.replica?.group;
     if (group === undefined) return false;
     // A replica that does not serve yet takes part in no comparison that could confirm its rebuild.
-    if (isOfRebuild(file)) return group.service.isServing;
+    if (isOfRebuild(file)) return group.service.state.isServing;
     return file.name.startsWith(KEPT_PREFIX.scrub);
   }
 
   /** Whether the replica has failed, is being rebuilt, or was rebuilt and is not confirmed yet. */
   #isReplacementInDoubt(files: readonly KeptFile[]): boolean {
     const group = this.#options.replica?.group;
-    if (group === undefined || group.failure !== null || group.service.isRebuilding) return true;
+    if (group === undefined || group.failure !== null || group.service.rsm.rebuild.isActive) return true;
     return files.some(isOfRebuild) && !group.integrity.isConfirmed;
   }
 }

@@ -43,7 +43,7 @@ export class ReplayCheck {
   get loading(): Loading | null {
     const { failure, raft, service } = this.#group;
     if (failure !== null) return null;
-    if (service.isRestoring) return { step: "snapshot", fraction: service.progress.restored };
+    if (service.rsm.isRestoring) return { step: "snapshot", fraction: service.rsm.progress.restored };
     const { appliedIndex, lastIndex } = raft.status();
     const endIndex = Math.min(this.#endIndex, lastIndex);
     if (appliedIndex >= endIndex) return null;

@@ -10,7 +10,7 @@
 //
 // A snapshot is normally throttled, so that it leaves time for requests. A plan may "hurry", which lifts the throttle.
 
-import { remainingOptionsOf, type KVReplica } from "../../kvraft/internal.js";
+import { remainingOptionsOf, type NodeKVServer } from "../../kvraft/internal.js";
 import { ignoreExpected, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
@@ -40,7 +40,7 @@ const CLOSED_TOO_EARLY =
 
 export interface PlannerOptions {
   readonly group: Group;
-  readonly kv: KVReplica;
+  readonly kv: NodeKVServer;
   /** Measures and compacts the group's files. It is undefined if the group keeps its snapshot and log in memory. */
   readonly files: GroupSpace | undefined;
   readonly keeper: SpaceKeeper;
@@ -187,7 +187,7 @@ export class SnapshotPlanner {
     // from every number, so the first poll counts as progress.
     let last = { work: NaN, atMs: 0 };
     const isOver = (): boolean => {
-      const work = files.replay.loading?.fraction ?? kv.progress.savedBytes;
+      const work = files.replay.loading?.fraction ?? kv.replica.rsm.progress.savedBytes;
       if (work !== last.work) last = { work, atMs: clock.now() };
       return !this.owesSnapshot || keeper.state !== "ok" || files.isBlocked || clock.now() - last.atMs >= STALL_MS;
     };
@@ -203,7 +203,7 @@ export class SnapshotPlanner {
 
   async #takeClosing(files: GroupSpace, timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { group, kv, runtime } = this.#options;
-    if (!files.takesSnapshots || group.failure !== null || kv.isRestoring) return;
+    if (!files.takesSnapshots || group.failure !== null || kv.replica.rsm.isRestoring) return;
 
     // If a compaction is in progress, `compact` only waits for it. Decide afterwards whether another is needed,
     // because that snapshot lacks the latest writes and deletes.
@@ -237,18 +237,18 @@ export class SnapshotPlanner {
   /** No rule is asked about a state that has failed, or is being replaced. */
   #ask(rule: (facts: Facts) => Plan | null): Plan | null {
     const { files, group, keeper, kv, takesSnapshots } = this.#options;
-    if (!takesSnapshots || group.failure !== null || kv.isRestoring) return null;
+    if (!takesSnapshots || group.failure !== null || kv.replica.rsm.isRestoring) return null;
 
     const { raft, snapshotBytes, suspension } = group;
     const { lastIncludedIndex, lastIndex } = raft.status();
-    const log = { bytes: raft.stateSize(), commands: kv.newCommands };
+    const log = { bytes: raft.stateSize(), commands: kv.replica.state.newCommands };
     const sizes = kv.status();
     // The uncounted bytes are part of the snapshot, so a smaller snapshot lowers them for good.
     this.#uncountedBytes = Math.min(this.#uncountedBytes, snapshotBytes);
     return rule({
       isAlone: this.#isAlone,
       isSuspended: suspension.cause !== null,
-      isTakingSnapshot: kv.isTakingSnapshot,
+      isTakingSnapshot: kv.replica.rsm.isTakingSnapshot,
       keepsLog: files?.replay.keepsLog === true,
       hadLongLog: this.#hadLongLog,
       log,
@@ -256,7 +256,7 @@ export class SnapshotPlanner {
       unapplied: lastIndex - kv.lastApplied,
       sizes,
       stateBytes: stateBytesOf(group),
-      keysToPage: kv.isServing ? kv.store.unpagedKeys : 0,
+      keysToPage: kv.replica.state.isServing ? kv.store.unpagedKeys : 0,
       snapshotBytes,
       nextBytes: liveBytesOf(group) + this.#uncountedBytes,
       fileBytes: files?.fileBytes ?? snapshotBytes + log.bytes,
@@ -276,7 +276,7 @@ export class SnapshotPlanner {
     const { files, group, kv } = this.#options;
     if (hurry) this.#beginHurry();
     try {
-      if (method === "join") return await this.#until(() => !kv.isTakingSnapshot, signal);
+      if (method === "join") return await this.#until(() => !kv.replica.rsm.isTakingSnapshot, signal);
       if (method === "plain") return await group.snapshot();
 
       // A snapshot is taken at the last entry that the service has applied. A no-op entry moves that on, in two cases.
@@ -296,12 +296,12 @@ export class SnapshotPlanner {
 
   #beginHurry(): void {
     this.#hurrying++;
-    if (this.#hurrying === 1) this.#options.kv.hurrySnapshots(true);
+    if (this.#hurrying === 1) this.#options.kv.replica.rsm.hurrySnapshots(true);
   }
 
   #endHurry(): void {
     this.#hurrying--;
-    if (this.#hurrying === 0) this.#options.kv.hurrySnapshots(false);
+    if (this.#hurrying === 0) this.#options.kv.replica.rsm.hurrySnapshots(false);
   }
 
   /** Waits until this node leads, and logs a no-op entry. It is only for a lone node, which is sure to be elected. */
@@ -346,8 +346,8 @@ export class SnapshotPlanner {
 }
 
 /** Does one slice of a store's garbage collection. Returns whether the collection is finished. */
-function collectSlice(kv: KVReplica): boolean {
-  if (!kv.isReadable) return false;
+function collectSlice(kv: NodeKVServer): boolean {
+  if (!kv.access.isReadable) return false;
   const hasMoreWork = kv.store.work();
   return !hasMoreWork;
 }

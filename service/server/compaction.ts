@@ -24,6 +24,7 @@ import { Internal, type Runtime } from "../../runtime/index.js";
 import { StoppedError } from "../errors.js";
 import { joinChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
+import type { Rebuild } from "./rebuild.js";
 import type { ReadableState } from "./state-access.js";
 
 /**
@@ -60,8 +61,7 @@ interface CompactingServer {
   readonly lastApplied: number;
   /** Whether the state is being replaced, either from a snapshot or by a rebuild. */
   readonly isRestoring: boolean;
-  /** A *rebuild* replaces a state that has diverged by a copy of another server's (rebuild.ts). */
-  readonly isRebuilding: boolean;
+  readonly rebuild: Rebuild;
 }
 
 export class Compaction {
@@ -129,7 +129,7 @@ export class Compaction {
     // because no snapshot can compact them before. A rebuild is exempt: it applies nothing until the group has
     // committed more.
     const maxNormalBytes = 2 * this.#targetBytes + maxRaftState;
-    if (this.#log.stateSize() <= maxNormalBytes || this.#server.isRebuilding) return false;
+    if (this.#log.stateSize() <= maxNormalBytes || this.#server.rebuild.isActive) return false;
     const { appliedIndex, commitIndex } = this.#log.status();
     return appliedIndex < commitIndex;
   };

@@ -1,9 +1,11 @@
 // The hooks through which a particular service, such as the key/value store, takes part in handling requests on the
 // leader. handlers.ts calls them for commands, and queries.ts for queries.
 
+import { decode, encode } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import type { Slot } from "../entries.js";
 import type { Denial } from "../messages.js";
+import type { StateMachine } from "../state-machine.js";
 
 /**
  * A release callback. `Host.throttle` may hand one to a write that it lets through, and the server calls it once that
@@ -14,9 +16,7 @@ export type Permit = () => void;
 /** A waiting query may resolve to this in place of a result. The client then sends the query again. */
 export const ASK_AGAIN = Symbol("ask again");
 
-/**
- * The part of a service that runs on the leader and is not replicated. The default host only queries the state machine.
- */
+/** The part of a service that runs on the leader and is not replicated. */
 export interface Host<C, Q, A> {
   /**
    * Returns a denial for each command or query that this service does not serve, whatever the caller's rights. Returns
@@ -52,4 +52,13 @@ export interface Host<C, Q, A> {
    * entries, and a large entry may be only half applied.
    */
   answerEarly?(query: Q): A | undefined;
+}
+
+/** Returns the default host, which only queries the state machine. */
+export function machineHost<C, R, Q, A>(machine: StateMachine<C, R, Q, A>): Host<C, Q, A> {
+  return {
+    // The machine gets a copy, because the bytes of a request are pooled, or belong to a client in this process.
+    answer: (query) => machine.query(typeof query === "object" ? (decode(encode(query)) as Q) : query),
+    isHistorical: (query) => machine.isHistorical?.(query) === true,
+  };
 }

@@ -19,6 +19,7 @@ import { firstResults } from "../results.js";
 import { BundleEntryAt, EntryKind, type Batch, type Entry } from "../entries.js";
 import { OverloadedError } from "../errors.js";
 import { Status, type Reply } from "../messages.js";
+import type { CatchUp } from "./catch-up.js";
 import { replyToError } from "./refusals.js";
 import { Reserve, type ReserveOptions } from "./reserve.js";
 import type { Rsm } from "./rsm.js";
@@ -37,6 +38,7 @@ const alreadyEncoded = <T>(result: T): T => result;
 export interface ProposerOptions<C, R> {
   readonly rsm: Rsm<Entry<C>, Results>;
   readonly state: Sessions<C, R>;
+  readonly catchUp: CatchUp;
   readonly clock: Clock;
   readonly limits: StateLimits;
   /** The session idle timeout. */
@@ -47,11 +49,12 @@ export class Proposer<C, R> {
   /**
    * Computes the state's size limits, in place of the fixed ones in the options. A policy may depend on the limits that
    * earlier leaders have written into the log. So if a policy is set, a new leader applies all earlier entries before
-   * it proposes anything (`#catchUp`).
+   * it proposes anything (catch-up.ts).
    */
   limitPolicy: (() => StateLimits) | undefined;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #log: ReplicatedLog;
+  readonly #catchUp: CatchUp;
   readonly #options: ProposerOptions<C, R>;
   #reserve: Reserve<C> | undefined;
   /** With Paxos, this is set until the entry that lowers the limits after a use of the reserve has its outcome. */
@@ -59,9 +62,6 @@ export class Proposer<C, R> {
   /** The term and the local time at which this server proposed its last settings entry. */
   #settingsTerm = 0;
   #settingsAtMs = 0;
-  /** The last term in which this leader has made sure that the entries of earlier leaders are applied. */
-  #caughtUpTerm = 0;
-  #catchingUp: Promise<unknown> | undefined;
   /** The highest log time that `logTime` has seen. */
   #logTimeMs = 0;
   /** The local time at which `logTime` first saw that value, or 0 before its first call. */
@@ -71,6 +71,7 @@ export class Proposer<C, R> {
     this.#options = options;
     this.#rsm = options.rsm;
     this.#log = options.rsm.log;
+    this.#catchUp = options.catchUp;
   }
 
   /** Lets some commands exceed the size limits by a reserve. */
@@ -147,19 +148,16 @@ export class Proposer<C, R> {
     if (held !== null) return held.then(() => this.#submit(entry, hasWaited));
 
     const needsReserve = this.#needsReserve(entry);
-    const wait = this.#mustCatchUp || (needsReserve && !this.#isCaughtUp) ? this.#catchUp() : this.#lowering;
+    const mustCatchUp = this.#mustCatchUp || (needsReserve && !this.#catchUp.isDone);
+    const wait = mustCatchUp ? this.#catchUp.wait() : this.#lowering;
     if (wait !== undefined) return wait.then(() => this.#submit(entry, hasWaited));
 
     this.#refreshSettings(hasWaited);
     return needsReserve ? this.#submitWithReserve(entry) : this.#rsm.submit(entry);
   }
 
-  get #isCaughtUp(): boolean {
-    return this.#log.getState().term === this.#caughtUpTerm;
-  }
-
   get #mustCatchUp(): boolean {
-    return this.limitPolicy !== undefined && !this.#isCaughtUp;
+    return this.limitPolicy !== undefined && !this.#catchUp.isDone;
   }
 
   #refreshSettings(hasWaited: boolean): void {
@@ -176,7 +174,7 @@ export class Proposer<C, R> {
     if (this.#reserve?.isWantedBy(entry) !== true) return false;
     // A new leader does not know the state's size yet, so it assumes the worst.
     const { limits } = this.#options;
-    if (!this.#isCaughtUp) return Math.min(limits.stateBytes, limits.keys, limits.heapBytes ?? Infinity) < Infinity;
+    if (!this.#catchUp.isDone) return Math.min(limits.stateBytes, limits.keys, limits.heapBytes ?? Infinity) < Infinity;
     return this.#reserve.mayBeNeeded(this.limits, this.#rsm.pending.bytes + sizeOf(entry));
   }
 
@@ -220,7 +218,7 @@ export class Proposer<C, R> {
     // wait, this method must submit an entry even if the limits are already in force, or the others would wait forever.
     let mustWakeNext = false;
     for (;;) {
-      if (!this.#isCaughtUp) await this.#catchUp();
+      if (!this.#catchUp.isDone) await this.#catchUp.wait();
       if (!mustWakeNext && textOf(this.limits) === textOf(this.#options.state.limits)) return;
 
       try {
@@ -232,22 +230,6 @@ export class Proposer<C, R> {
         mustWakeNext = true;
       }
     }
-  }
-
-  /**
-   * Resolves once the entries of earlier leaders are applied. Concurrent callers share one read barrier, and keep their
-   * order.
-   */
-  #catchUp(): Promise<unknown> {
-    const { term } = this.#log.getState();
-    const onCaughtUp = (): void => {
-      this.#caughtUpTerm = term;
-    };
-    const onSettled = (): void => {
-      this.#catchingUp = undefined;
-    };
-    this.#catchingUp ??= this.#rsm.read(onCaughtUp).finally(onSettled);
-    return this.#catchingUp;
   }
 
   #submitSettings(): Promise<Results> {
@@ -296,7 +278,7 @@ export class Proposer<C, R> {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.#log, failure);
     // A server that rebuilds its state may still lead, but must not name itself as the leader to try.
-    if (this.#rsm.isRebuilding) return [Status.notLeader, this.#log.id, this.#rsm.otherLeader];
+    if (this.#rsm.rebuild.isActive) return [Status.notLeader, this.#log.id, this.#rsm.rebuild.otherLeader];
     return this.#log.getState().isLeader ? null : [Status.notLeader, this.#log.id, this.#log.leaderHint()];
   }
 }

@@ -1,7 +1,12 @@
-// The repair of a replica whose state has diverged from the others': `Rsm.rebuild` (rsm.ts) replaces the state by a
-// copy of another server's. This file has the types of that copy, and tells the apply loop which entries to skip.
+// A *rebuild* repairs a replica whose state has diverged from the others', by replacing the state with a copy of
+// another server's. Meanwhile the server applies, proposes and answers nothing, but it still votes and stores entries.
+//
+// The apply loop (rsm.ts) first waits for the copy. The server's own log is untouched, so the loop then skips the
+// entries that the copy already contains. The rebuild is over when the loop has reached the copy's index.
 
-import type { SnapshotBlob } from "../../runtime/index.js";
+import { Internal, type SnapshotBlob } from "../../runtime/index.js";
+import type { ReplicatedLog } from "../../consensus/index.js";
+import type { StateAccess } from "./state-access.js";
 
 /** Another server's state after the entry `index`, in the format of a snapshot. */
 export interface StateCopy {
@@ -13,7 +18,7 @@ export interface StateCopy {
  * Stands for the index of a copy that will never be installed, because the server is stopping or has failed. The apply
  * loop then skips all further entries, which must not be applied to the wrong state.
  */
-export const NO_COPY = Infinity;
+const NO_COPY = Infinity;
 
 /**
  * Stores the bytes of the state after the entry `index`, in memory or in a file, and resolves to a blob that reads
@@ -24,36 +29,90 @@ export type CopyStore = (index: number, bytes: AsyncIterable<Uint8Array>) => Pro
 /** Resolves to a copy from beyond the entry `after`, however long that takes, or to null if the server is stopping. */
 export type RebuildSource = (after: number) => Promise<StateCopy | null>;
 
-/**
- * The replacement of a server's state by a copy, as the apply loop sees it. The loop first waits for the copy. The
- * server's own log is untouched, so the loop then passes over the entries that the copy already contains.
- */
-export class Rebuild {
-  /** Resolves once the state is replaced, and the log has reached it. */
-  readonly done: Promise<void>;
-  readonly #copyIndex: Promise<number>;
-  readonly #onDone: () => void;
-  #resolve = (): void => {};
+/** What a rebuild needs from the apply loop. */
+interface ApplyLoop {
+  readonly log: ReplicatedLog;
+  readonly access: StateAccess;
+  lastApplied(): number;
+  /** Returns a promise while a restore or a paused entry is changing the state. */
+  unfinishedChange(): Promise<void> | null;
+  abandonProposals(): void;
+  install(copy: StateCopy): Promise<void>;
+  fail(error: Error): void;
+}
 
-  /** `copyIndex` resolves to the index of the copy once it is installed, or to `NO_COPY` if there will be none. */
-  constructor(copyIndex: Promise<number>, onDone: () => void) {
-    this.#copyIndex = copyIndex;
-    this.#onDone = onDone;
-    this.done = new Promise((resolve) => (this.#resolve = resolve));
+export class Rebuild {
+  readonly #loop: ApplyLoop;
+  #done: Promise<void> | null = null;
+  #resolveDone = (): void => {};
+  /** Resolves to the index of the copy once it is installed, or to `NO_COPY`. */
+  #copyIndex = Promise.resolve(NO_COPY);
+
+  constructor(loop: ApplyLoop) {
+    this.#loop = loop;
+  }
+
+  /** Resolves when the rebuild in progress is over. Null if there is none. */
+  get done(): Promise<void> | null {
+    return this.#done;
+  }
+
+  get isActive(): boolean {
+    return this.#done !== null;
+  }
+
+  /** The server to which clients are redirected. This server may still lead for a moment, but must not name itself. */
+  get otherLeader(): number | null {
+    const { log } = this.#loop;
+    const leader = log.leaderHint();
+    return leader === log.id ? null : leader;
   }
 
   /**
-   * Resolves to whether the apply loop must skip `index`, because the copy already contains it. The loop calls this for
-   * each entry or snapshot that the log delivers. It waits until the copy is installed, and ends the rebuild once
-   * `index` has reached the copy's index.
+   * Begins a rebuild, or joins the one in progress. The server never sends a snapshot of the wrong state, so take a new
+   * one afterwards. The promise stays pending if the server stops.
+   */
+  start(source: RebuildSource): Promise<void> {
+    if (this.#done === null) this.#loop.access.reportDivergence();
+    // Test again, because a listener of that report could itself have begun a rebuild.
+    if (this.#done === null) {
+      this.#copyIndex = this.#replaceState(source);
+      this.#done = new Promise((resolve) => (this.#resolveDone = resolve));
+    }
+
+    this.#loop.abandonProposals();
+    this.#loop.access.endViews();
+    return this.#done;
+  }
+
+  /**
+   * The apply loop calls this for each entry or snapshot during a rebuild. It waits until the copy is installed, and
+   * resolves to whether the loop must skip `index`.
    */
   async advanceTo(index: number): Promise<boolean> {
     const copyIndex = await this.#copyIndex;
-    const hasReachedCopy = index >= copyIndex;
-    if (hasReachedCopy) {
-      this.#onDone();
-      this.#resolve();
+    if (index >= copyIndex) {
+      this.#done = null;
+      this.#resolveDone();
     }
     return index <= copyIndex;
+  }
+
+  async #replaceState(source: RebuildSource): Promise<number> {
+    const loop = this.#loop;
+    const withholdWrongSnapshots = (): void => loop.log[Internal.withholdSnapshots]?.(loop.lastApplied());
+    try {
+      withholdWrongSnapshots();
+      // A restore or a paused entry raises `lastApplied` when it finishes, and the state up to there is wrong too.
+      while (loop.unfinishedChange() !== null) await loop.unfinishedChange();
+      withholdWrongSnapshots();
+
+      const copy = await source(loop.lastApplied());
+      if (copy !== null) await loop.install(copy);
+      return copy?.index ?? NO_COPY;
+    } catch (error) {
+      loop.fail(error as Error);
+      return NO_COPY;
+    }
   }
 }

@@ -15,7 +15,7 @@
 import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import type { KVReplica, KvStore, WriteOp } from "../../kvraft/internal.js";
+import type { KvReplica, KvStore, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, RepairKind, type RepairCommand } from "../protocol.js";
 import type { Exports } from "./exports.js";
 import { MoveDigest, type Stage } from "./move-digest.js";
@@ -32,7 +32,7 @@ const ANNOUNCE_COMMITS_MS = 5000;
 const RETRY_MS = 50;
 
 export interface ConfirmationOptions {
-  readonly replica: KVReplica;
+  readonly replica: KvReplica;
   readonly exports: Exports;
   readonly peers: Peers;
   readonly runtime: Runtime;
@@ -101,7 +101,7 @@ export class Confirmations {
     const historyBytes = isLeader ? Infinity : 0;
     const hashedChunks = (): Generator<Uint8Array> => digest.hashing(store.snapshotWith(historyBytes));
     // Capture a view that later entries do not change. This freezes the view, and not the shard.
-    const captured = replica.freeze(hashedChunks);
+    const captured = replica.rsm.access.freeze(hashedChunks);
 
     // If the view becomes invalid, stop the hashing. If the hashing stops first, remove that listener.
     const stopListening = onAbort(captured.signal, () => this.delete(store));
@@ -157,7 +157,7 @@ export class Confirmations {
       const running = [...this.#running.values()].find(({ digest }) => digest.token === token);
       if (running === undefined) {
         // The entry may still come, unless this replica is replacing its state with another's.
-        const mayStillBegin = replica.lastApplied < index && !replica.isRebuilding;
+        const mayStillBegin = replica.lastApplied < index && !replica.rsm.rebuild.isActive;
         return mayStillBegin ? undefined : [null, false];
       }
       const digest = running.digest.at(stage);

@@ -12,15 +12,7 @@ import { makeService, type Caller, type Service } from "../../labrpc/internal.js
 import { ASK_AGAIN, type Denial, type Host, type Permit } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
 import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
-import type {
-  KVReplica,
-  KVServerOptions,
-  KvStore,
-  Query,
-  QueryResult,
-  StreamQuery,
-  WriteOp,
-} from "../../kvraft/internal.js";
+import type { KVServerOptions, KvStore, Query, QueryResult, StreamQuery, WriteOp } from "../../kvraft/internal.js";
 import { SHARDED } from "../errors.js";
 import { isWithinFolder } from "../folders.js";
 import { isShardCall, MAP_SHARD, Outcome, RoutedAt, ShardKind, ShardMemberAt } from "../protocol.js";
@@ -77,14 +69,15 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   #confirmations: Confirmations | undefined;
   #recaller: Recaller | undefined;
 
-  constructor(plain: StoreHost, group: GroupStore, options: KVServerOptions, report: () => GroupReport) {
+  constructor(plain: StoreHost, group: GroupStore, report: () => GroupReport) {
+    const { replica, options } = plain.context;
     this.#plain = plain;
     this.#group = group;
     this.diskClaims = new DiskClaims((shard) => group.slots.get(shard), options.runtime.clock);
     this.#options = options;
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
-    this.#exports = new Exports(plain.context.replica, options.runtime, this.partBytes);
+    this.#exports = new Exports(replica.rsm.access, options.runtime, this.partBytes);
     this.#servedReads = new ServedReads(plain, this.hosted, group, options.runtime.clock);
     group.onWrite = (store, op, context) => {
       this.#exports.onWrite(store, op, context);
@@ -96,9 +89,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    * Makes this replica check moving shards against its peers (confirmations.ts), and recall (invalidate) the reads that
    * a diverged replica has served (recaller.ts). Returns the RPC service that its peers call for both.
    */
-  servePeers(replica: KVReplica, peers: Peers): Service {
+  servePeers(peers: Peers): Service {
+    const { replica } = this.#plain.context;
     const { runtime } = this.#options;
-    const common = { replica, peers, propose: (command: unknown) => this.#plain.context.propose(command as never) };
+    const common = { replica, peers, propose: (command: unknown) => replica.commit(command as WriteOp) };
     const confirmations = new Confirmations({ ...common, exports: this.#exports, runtime });
     const recaller = new Recaller({
       ...common,
@@ -118,7 +112,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   onStateChange(): void {
     for (const { host } of this.hosted.values()) host.onStateChange();
-    const isLeader = this.#plain.context.leadingTerm() !== 0;
+    const isLeader = this.#plain.context.replica.leadingTerm !== 0;
     if (!isLeader) this.#exports.clear();
   }
 
@@ -167,9 +161,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const { context, streams } = this.#plain;
     const guard = shard === MAP_SHARD ? undefined : this.#options.guard;
     const hub = new StreamHub({ ...this.#options, store, guard, totals: streams.totals });
-    const propose = (op: unknown): Promise<unknown> => context.propose([ShardKind.routed, shard, epoch, op] as never);
-    // A shard needs no ReadIndex, because its followers serve no reads.
-    const host = new StoreHost(hub, { ...context, propose, readIndex: undefined });
+    const host = new StoreHost(hub, context, (op) => [ShardKind.routed, shard, epoch, op]);
 
     // A store defers some work, such as garbage collection, until its host runs it. Writes from before this host
     // existed may have left such work, so ask for it now. At epoch 1 the shard is new and has none.
@@ -230,13 +222,17 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const host = this.#hostedAt(op)?.host;
     if (host !== undefined && setsTtl(write)) write = host.stamped(write);
 
-    const needsOwner = write[0] === OpKind.grant && this.#plain.context.hasOwners;
+    const needsOwner = write[0] === OpKind.grant && this.#plain.hasOwners;
     if (needsOwner && caller) write = withOwners([write], caller)[0] as WriteOp;
     return [kind, shard, epoch, write];
   }
 
   hasSmallResult(op: AnyOp): boolean {
-    return this.#plain.hasSmallResult((op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op) as WriteOp);
+    return this.#plain.hasSmallResult(unrouted(op));
+  }
+
+  reserveShareOf(op: AnyOp): number | undefined {
+    return this.#plain.reserveShareOf(unrouted(op));
   }
 
   /**
@@ -253,8 +249,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   #throttleTtls(ops: readonly AnyOp[]): Promise<Permit> | null {
     if (!this.#plain.context.throttle.isActive) return null;
-    const writes = ops.map((op) => (op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op));
-    return this.#plain.throttle(writes as (WriteOp | null)[]);
+    return this.#plain.throttle(ops.map(unrouted));
   }
 
   /**
@@ -375,6 +370,11 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
 function isPlain(what: unknown): boolean {
   return what !== null && !isShardCall(what);
+}
+
+/** Returns the write that a routed command carries, or else the command itself. */
+function unrouted(op: AnyOp): WriteOp {
+  return (op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op) as WriteOp;
 }
 
 function needsAnnotation(op: AnyOp): op is Routed<WriteOp> {

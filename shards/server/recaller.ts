@@ -18,14 +18,14 @@
 
 import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
-import type { KVReplica } from "../../kvraft/internal.js";
+import type { KvReplica } from "../../kvraft/internal.js";
 import { RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
 import { REPAIR_SERVICE, type Peers } from "./peers.js";
 
 const RETRY_MS = 100;
 
 export interface RecallerOptions {
-  readonly replica: KVReplica;
+  readonly replica: KvReplica;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly propose: (command: RepairCommand) => Promise<unknown>;
@@ -51,7 +51,7 @@ export class Recaller {
     const { replica } = options;
     this.#options = options;
     replica.raft.onStateChange(() => (this.#hasLed ||= replica.raft.getState().isLeader));
-    replica.onDiverged(() => this.#onDiverged());
+    replica.rsm.access.onDiverged(() => this.#onDiverged());
   }
 
   stop(): void {
@@ -96,7 +96,7 @@ export class Recaller {
     poll(clock, { intervalMs: RETRY_MS, signal: this.#stopped.signal }, askLeader).then(
       // This replica is rebuilt from a snapshot, and so skips the recall's entry. It applies the recall here, because
       // it may lead again.
-      () => replica.whenReadable(() => this.onEntry(index, revisions)),
+      () => replica.rsm.access.whenReadable(() => this.onEntry(index, revisions)),
       () => {},
     );
   }

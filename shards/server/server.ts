@@ -3,11 +3,10 @@
 
 import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
-import { HANDLERS } from "../../service/internal.js";
-import { KV_SERVER_OPTIONS, KVReplica, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
-import type { KVServer, KVServerOptions, KVServerStatus, WriteOp } from "../../kvraft/internal.js";
+import { KV_SERVER_OPTIONS, maxReplyBytesOf, NodeKVServer, savedHistoryOf, startStore } from "../../kvraft/internal.js";
+import type { KVServer, KVServerOptions, KVServerStatus, StoreHost } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
-import { isShardCommand, isShardQuery, MAP_SHARD, RoutedAt, ShardKind } from "../protocol.js";
+import { isShardCommand, isShardQuery, MAP_SHARD } from "../protocol.js";
 import type { GroupReport, ShardReport } from "../protocol.js";
 import type { DiskClaims } from "./disk-claims.js";
 import { GroupStore } from "./group-store.js";
@@ -33,8 +32,8 @@ export interface ShardServer extends KVServer {
   shards(): ShardReport[];
 }
 
-/** A `ShardServer`, with the further members that a node uses. */
-export class NodeShardServer extends KVReplica implements ShardServer {
+/** A `ShardServer` that shows its parts to the node that runs it. */
+export class NodeShardServer extends NodeKVServer implements ShardServer {
   /** @internal This server's replica of the group. */
   readonly group: GroupStore;
   readonly #options: ShardServerOptions;
@@ -55,24 +54,19 @@ export class NodeShardServer extends KVReplica implements ShardServer {
   /** @internal Use `startShardServer`. */
   constructor({ shardOf, ...options }: ShardServerOptions) {
     const group = new GroupStore(savedHistoryOf(options), maxReplyBytesOf(options), shardOf);
-    // The guard can tell who owns a lease only once the leader has applied all entries of earlier leaders.
-    const hasCaughtUp = (): boolean => this.hasCaughtUpAsLeader;
-    super(options, group, {
+    const plainHost = startStore(options, group, {
       isCommand: isShardCommand,
       isQuery: isShardQuery,
-      writeIn: (command) => (command[0] === ShardKind.routed ? command[RoutedAt.inner] : command) as WriteOp,
-      // A guard authorizes calls. `plain` is the user's guard for the unsharded store. Extend it to routed calls.
-      guard: (plain) => (options.guard === undefined ? plain : withShards(plain, options.guard, group, hasCaughtUp)),
+      guard: (plain, keyGuard, isCaughtUp) => withShards(plain, keyGuard, group, isCaughtUp),
     });
+    // The shard host gets every request, and passes the unrouted calls on to the host of the unsharded store.
+    const shardHost = new ShardHost(plainHost, group, () => this.#report());
+    // The cast is needed because the base class declares only unsharded commands, queries and results.
+    super(plainHost, shardHost as never);
 
     this.group = group;
     this.#options = options;
-
-    // A host handles requests outside the state machine. `this.host` is the base class's, for the unsharded store. The
-    // shard host wraps it, and takes its place as the service's handler.
-    this.#shardHost = new ShardHost(this.host, group, options, () => this.#report());
-    // The cast is needed because the base class declares only unsharded commands, queries and results.
-    this[HANDLERS].host = this.#shardHost as never;
+    this.#shardHost = shardHost;
     this.#shardHost.diskRoom = () => this.diskRoom?.() ?? Infinity;
 
     group.onSlots = (changed, old) => this.#onSlots(changed, old);
@@ -132,18 +126,19 @@ export class NodeShardServer extends KVReplica implements ShardServer {
 
   /** @internal See `ShardHost.servePeers`. */
   servePeers(peers: Peers): Service {
-    return this.#shardHost.servePeers(this, peers);
+    return this.#shardHost.servePeers(peers);
   }
 
-  /** @internal It asks every shard, because asking is what makes a new leader begin. */
-  override hasExpiredAll(agoMs: number): boolean {
-    const ofShards = Array.from(this.#shardHost.hosted.values(), ({ host }) => host.hasExpiredAll(agoMs));
-    return super.hasExpiredAll(agoMs) && !ofShards.includes(false);
+  /** @internal See `StoreHost.hasExpiredAll`. It asks every host, because asking is what makes a new leader begin. */
+  hasExpiredAll(agoMs: number): boolean {
+    const ofShards = this.#hostsOfShards().map((host) => host.hasExpiredAll(agoMs));
+    return this.host.hasExpiredAll(agoMs) && !ofShards.includes(false);
   }
 
-  override releaseWatches(): void {
-    super.releaseWatches();
-    for (const { host } of this.#shardHost.hosted.values()) host.releaseWatches();
+  /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */
+  releaseWatches(): void {
+    this.host.releaseWatches();
+    for (const host of this.#hostsOfShards()) host.releaseWatches();
   }
 
   override kill(): void {
@@ -151,6 +146,10 @@ export class NodeShardServer extends KVReplica implements ShardServer {
     this.group.onSlots = undefined;
     this.#shardHost.stop();
     if (this.#snapshotTimer !== undefined) this.#options.runtime.clock.clearTimeout(this.#snapshotTimer);
+  }
+
+  #hostsOfShards(): StoreHost[] {
+    return Array.from(this.#shardHost.hosted.values(), ({ host }) => host);
   }
 
   #onSlots(changed?: Slot, old?: Slot): void {
@@ -178,7 +177,7 @@ export class NodeShardServer extends KVReplica implements ShardServer {
     if (this.#snapshotTimer !== undefined) runtime.clock.clearTimeout(this.#snapshotTimer);
     this.#snapshotTimer = runtime.clock.setTimeout(() => {
       this.#snapshotTimer = undefined;
-      if (this.isRestoring || this.#movedBytes < SNAPSHOT_FRACTION * this.group.usage.bytes) return;
+      if (this.replica.rsm.isRestoring || this.#movedBytes < SNAPSHOT_FRACTION * this.group.usage.bytes) return;
       this.#movedBytes = 0;
       // The log reports a full or failed disk itself, and takes a snapshot later.
       this.snapshot().catch(ignoreExpected);
@@ -191,7 +190,7 @@ export class NodeShardServer extends KVReplica implements ShardServer {
 
     // Report the size limits that this leader is configured with, rather than those in the replicated state. A leader
     // logs its limits only with its next write, which a group that waits for a shard may never get.
-    const { limits } = this[HANDLERS].proposer;
+    const { limits } = this.replica.proposer;
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
     const freeDiskBytes = this.#shardHost.diskRoom();
     return {
@@ -199,7 +198,7 @@ export class NodeShardServer extends KVReplica implements ShardServer {
       mapOf,
       hasPlainData,
       partBytes: this.#shardHost.partBytes,
-      clusterVersion: this.versions.cluster,
+      clusterVersion: this.replica.versions.cluster,
       shards: this.shards(),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),

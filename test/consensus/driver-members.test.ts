@@ -129,9 +129,9 @@ describe.each([
         pool.cluster.start(n);
       }
       await pool.runtime.clock.sleep(5000);
-      expect(pool.cluster.node(0).versions.rules).toBe(1);
+      expect(pool.cluster.node(0).replica.versions.rules).toBe(1);
       await pool.change("0 (1)");
-      await pool.until(() => pool.cluster.node(1).versions.rules === 2);
+      await pool.until(() => pool.cluster.node(1).replica.versions.rules === 2);
     }),
   );
 });

@@ -20,7 +20,7 @@ const serviceOf = (replica: Replica, id: number) =>
 /** Waits until all servers know a leader and have cluster version 2. Returns the leader and a follower. */
 async function settled({ runtime, replica, clerk }: EtcdScene): Promise<[leader: number, follower: number]> {
   await clerk().delete("absent");
-  const isSettled = (i: number): boolean => replica(i).leader !== null && replica(i).server.isServing;
+  const isSettled = (i: number): boolean => replica(i).leader !== null && replica(i).server.replica.state.isServing;
   await eventually(runtime, () => [0, 1, 2].every(isSettled));
   const leader = replica(0).leader!;
   return [leader, (leader + 1) % 3];

@@ -196,11 +196,11 @@ test(
     };
     node.observe(out, call).onRequest({ name: "e" });
     await runtime.clock.sleep(500);
-    await wrong.server.rebuild(async () => {
+    await wrong.server.replica.rsm.rebuild.start(async () => {
       await nodeOf(right).grant(28);
       await runtime.clock.sleep(10_000);
       expect(node.watches.size).toBe(2);
-      const parts = Array.from(buffersOf(right.server.state), (part) => new Uint8Array(part));
+      const parts = Array.from(buffersOf(right.server.replica.state), (part) => new Uint8Array(part));
       return { index: right.server.lastApplied, data: new SnapshotBlob(parts) };
     });
     await runtime.clock.sleep(500);

@@ -125,7 +125,12 @@ describe("the Lease service", () => {
     ] as const) {
       store.apply([OpKind.etcdGrant, id, 5000, owner], { rules: 2, limits: NO_LIMITS });
     }
-    const stubs = { store, server: { isBacklogged: true }, header: () => ({}), query: () => 5000 };
+    const stubs = {
+      store,
+      server: { replica: { rsm: { isBacklogged: true } } },
+      header: () => ({}),
+      query: () => 5000,
+    };
     const out = new RecordedStream<LeaseResponse>();
     const waiting = restrictedCall({ checkLease: () => new Promise(() => {}) });
     const stream = leaseService(stubs as unknown as Replica).leaseKeepAlive(out, waiting);
@@ -137,7 +142,12 @@ describe("the Lease service", () => {
   test("without memory, a keep-alive stream pauses until it has answered every request", async () => {
     const replies: ((ttlMs: number) => void)[] = [];
     const query = () => new Promise((resolve) => replies.push(resolve));
-    const stubs = { store: new KvStore(), server: {}, header: () => ({}), query };
+    const stubs = {
+      store: new KvStore(),
+      server: { replica: { rsm: { isBacklogged: false } } },
+      header: () => ({}),
+      query,
+    };
     const out = new RecordedStream<LeaseResponse>();
     const memory = { ...call.memory, changeBacklog: () => false };
     const stream = leaseService(stubs as unknown as Replica).leaseKeepAlive(out, callOf({ memory }));

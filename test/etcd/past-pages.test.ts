@@ -4,7 +4,7 @@ import { describe, expect, test, vi } from "vitest";
 
 import { SlicedReads } from "../../etcd/sliced-reads.js";
 import { changesToIndex, INDEXED_PER_SLICE, OpKind, readTxn } from "../../kvraft/internal.js";
-import type { Branches, KVReplica, RangeStep } from "../../kvraft/internal.js";
+import type { Branches, NodeKVServer, RangeStep } from "../../kvraft/internal.js";
 import { KnownCounts, MAX_KNOWN_BYTES } from "../../kvraft/store/etcd/known-counts.js";
 import { runToEnd, WorkBudget } from "../../runtime/index.js";
 import { forSeeds } from "../harness/sim/seeds.js";
@@ -187,7 +187,7 @@ describe("the history's index", () => {
   test("is built in slices before a list, unless its caller has left", () =>
     forSeeds(1, async (runtime) => {
       const { store, at } = overwritten(3000);
-      const server = { isReadable: true } as KVReplica;
+      const server = { access: { isReadable: true } } as NodeKVServer;
       const reads = new SlicedReads({ server, store, runtime, whenReadable: (read) => read() });
       const index = vi.spyOn(store.history, "index");
       const list = (signal: AbortSignal) =>

@@ -123,7 +123,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
         const { heldMs, reasons } = await start(cluster, follower);
         const { kv } = cluster.node(follower).groupOf("kv");
-        while (!kv.isCaughtUp && !kv.raft.lag().isCurrent) await clock.sleep(0.1);
+        while (!kv.replica.isCaughtUp && !kv.raft.lag().isCurrent) await clock.sleep(0.1);
         expect(kv.lastApplied).toBeGreaterThanOrEqual(commitIndex);
         await heldMs;
         expect(reasons).toEqual(["this node has caught up"]);
@@ -146,7 +146,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       // The last renewal is 2 s old when the node stops, and the node is down for most of a second.
       await clock.sleep(2800);
       const { heldMs } = await start(cluster, follower);
-      vi.spyOn(cluster.node(follower).groupOf("kv").kv, "isCurrent", "get").mockReturnValue(false);
+      vi.spyOn(cluster.node(follower).groupOf("kv").kv.replica, "isCurrent", "get").mockReturnValue(false);
       await heldMs;
 
       const ttls = [];

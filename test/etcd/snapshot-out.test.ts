@@ -171,7 +171,7 @@ describe("Maintenance.Snapshot", () => {
       await ofUser.read();
       expect(ofUser.outcome).toContain("invalid auth token");
 
-      void scene.replica(0).server.rebuild(async () => null);
+      void scene.replica(0).server.replica.rsm.rebuild.start(async () => null);
       await scene.runtime.clock.sleep(2000);
       expect(ofRoot.outcome).toContain("replaced its state");
     }),

@@ -282,7 +282,6 @@ export const EXEMPT: readonly string[] = [
   "ShardController.runMover",
   "ShardController.readdress",
   "ShardController.identify",
-  "ReplicatedService.whenReadable",
   // The parameter is data, or a runtime.
   "Leaf.put",
   "SortedList.add",

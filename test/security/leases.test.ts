@@ -79,8 +79,8 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
         const operator = clerk();
         await fill(operator, 10, 100);
         await operator.put("bytes", new Uint8Array(1));
-        await server.commit([OpKind.etcdGrant, 7, 600_000, "removed"]);
-        await server.commit([OpKind.put, "held", "v", 7]);
+        await server.replica.commit([OpKind.etcdGrant, 7, 600_000, "removed"]);
+        await server.replica.commit([OpKind.put, "held", "v", 7]);
         const refused = operator.compare([], [["delete", "held"], ...deletes(10), ["append", "bytes", "text"]]);
         await paused();
         writers.clear();

@@ -108,7 +108,7 @@ test.each([
   const log = (_: object, message: string) => void lines.push(message);
   const logger = { ...silentLogger, warn: log, error: log };
   const fail = vi.fn<() => Promise<never>>().mockRejectedValue(cause);
-  const service = { lastApplied: 0 };
+  const service = { lastApplied: 0, rsm: { isRestoring: false } };
   const raft = { stateSize: () => 0, status: () => ({ lastIndex: 0 }) };
   const group = { name: "kv", kv: null, raft, service, integrity: { logNoop: fail }, snapshot: fail };
   const storage = { closedIndex: 3, health: {}, stats: () => ({ logBytes: 2 ** 30, snapshotBytes: 0, busyBytes: 0 }) };

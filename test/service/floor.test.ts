@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { Client, makePaxos, makeRaft, Network, Persister, Server, simulate } from "../../index.js";
 import type { Runtime } from "../../runtime/index.js";
-import { EntryKind, MIN_SERVING_VERSION, ReplicatedService, Status } from "../../service/internal.js";
+import { EntryKind, MIN_SERVING_VERSION, ReplicatedService, ServiceReplica, Status } from "../../service/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const NAME = "Sum";
@@ -31,7 +31,7 @@ class Servers {
     this.voices = ids.map(() => voice);
     this.all = ids.map((me) => {
       let sum = 0;
-      const server = new ReplicatedService<number, number, null, number>({
+      const replica = new ServiceReplica<number, number, null, number>({
         name: NAME,
         stateMachine: { apply: (n) => (sum += n), query: () => sum, snapshot: () => [], restore: () => {} },
         servers: endsOf(`s${me}`),
@@ -42,6 +42,7 @@ class Servers {
         engine: (options) => this.#recording(makeLog(options)),
         onOldMember: (id) => this.handovers.push([me, id]),
       });
+      const server = new ReplicatedService(replica);
       network.addServer(`s${me}`, new Server(server.raft.service, server.service));
       return server;
     });
@@ -91,8 +92,8 @@ describe.each([
       const calls = Object.entries({
         write: servers.client.submit(5),
         query: servers.client.query(null),
-        read: leader.read(() => leader.versions.cluster),
-        comparison: leader.compare(/* isUrgent */ false),
+        read: leader.read(() => leader.replica.versions.cluster),
+        comparison: leader.replica.compare(/* isUrgent */ false),
         own: leader["commit"](2),
       }).map(([name, call]) => call.finally(() => settled.push(name)));
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { makeClerk, startKVServer } from "../../kvraft/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { decode, encode, type Runtime } from "../../runtime/index.js";
-import { Client, startService, Status, type Reply, type StateMachine, HANDLERS } from "../../service/internal.js";
+import { Client, startService, Status, type Reply, type StateMachine } from "../../service/internal.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { ENGINES, type LabEngine } from "../../tools/labs/subjects.js";
 import { byDepth } from "../harness/runner/depth.js";
@@ -140,7 +140,7 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
       const cluster = new ServiceCluster(runtime, 3, (context) => {
         const own = { name: "Journal", stateMachine: new Journal(), servers: peers.to(context.servers) };
         const node = startService({ ...context, ...own, ...options, maxRaftState: 200_000, runtime, engine });
-        if (knowsSizes) node[HANDLERS].host.hasSmallResult = (note) => note.length === 2;
+        if (knowsSizes) node.handlers.host.hasSmallResult = (note) => note.length === 2;
         return node;
       });
       const newClient = () =>
@@ -227,7 +227,7 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
       forSeeds(SEEDS, async (runtime) => {
         const { cluster, stream } = distantJournal(runtime);
         for (const i of cluster.all) {
-          const { host } = cluster.node(i)[HANDLERS];
+          const { host } = cluster.node(i).handlers;
           host.denyUnserved = (notes) => {
             const at = notes.findIndex((note) => note !== null && note[0] % 50 === 49);
             return at < 0 ? null : [[at, "not this one"]];

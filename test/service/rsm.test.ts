@@ -55,7 +55,7 @@ describe.each(["an installed snapshot", "a rebuild"])("rsm: %s", (cause) => {
   function replace({ runtime, log, counter, rsm }): void {
     const data = new SnapshotBlob(joinChunks([encode(7)]));
     counter.restore = () => runtime.clock.sleep(100).then(() => (counter.value = 7));
-    if (cause === "a rebuild") void rsm.rebuild(async () => ({ index: 5, data }));
+    if (cause === "a rebuild") void rsm.rebuild.start(async () => ({ index: 5, data }));
     log.deliver({ type: "snapshot", index: 5, term: 1, data });
   }
 

@@ -68,7 +68,13 @@ function sumNode(
     rules,
     onFailure,
   });
-  return { raft: node.raft, service: node.service, sum, rules: () => node.versions.rules, kill: () => node.kill() };
+  return {
+    raft: node.raft,
+    service: node.service,
+    sum,
+    rules: () => node.replica.versions.rules,
+    kill: () => node.kill(),
+  };
 }
 
 const clientOf = (cluster: ServiceCluster<SumNode>): Client<number, number, number | "fail", number> =>

@@ -94,7 +94,7 @@ describe("the first call of a clerk", () => {
       const writer = newClerk();
       for (let i = 0; i < 10; i++) await writer.put("acme/a", "x".repeat(1000));
       holder.connect(late, true);
-      while (!holder.node(late).isRestoring) await runtime.clock.sleep(10);
+      while (!holder.node(late).replica.rsm.isRestoring) await runtime.clock.sleep(10);
       await runtime.clock.sleep(500);
       await holder.node(await holder.leader()).raft.transferLeadership(late);
 

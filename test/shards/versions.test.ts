@@ -17,8 +17,8 @@ test(
       }
       expect(await clerk.get("key")).toBe("bab");
       await scene.runtime.clock.sleep(2000);
-      expect((await scene.leaderOf("a")).versions.cluster).toBe(TEST_CLUSTER_VERSION);
-      expect((await scene.leaderOf("b")).versions.cluster).toBe(CLUSTER_VERSION);
+      expect((await scene.leaderOf("a")).replica.versions.cluster).toBe(TEST_CLUSTER_VERSION);
+      expect((await scene.leaderOf("b")).replica.versions.cluster).toBe(CLUSTER_VERSION);
     },
     (group, me, runtime) =>
       group === "b" && me === 2

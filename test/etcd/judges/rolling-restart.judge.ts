@@ -112,7 +112,7 @@ test("etcdctl with one endpoint keeps a lease of 5 s on a node that does not cat
   await cluster.node(follower).clerk.put("key", "value");
   await cluster.stop(follower);
   const node = await cluster.start(follower);
-  vi.spyOn(node.groupOf("kv").kv, "isCurrent", "get").mockReturnValue(false);
+  vi.spyOn(node.groupOf("kv").kv.replica, "isCurrent", "get").mockReturnValue(false);
 
   await cluster.post((follower % 3) + 1, "lease/grant", { ID: 7, TTL: 5 });
   const etcdctl = new Child(program("etcdctl"), [`--endpoints=${cluster.url(follower)}`, "lease", "keep-alive", "7"]);

@@ -4,7 +4,7 @@ import type { Call, Inbound, WatchService } from "../../../etcd/rpc.js";
 import { watchService, type Watches } from "../../../etcd/watch/index.js";
 import type { WriteOp } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, StepKind } from "../../../kvraft/internal.js";
-import type { EtcdOp, EtcdStep, Int64, KVReplica, StoreClient, Value } from "../../../kvraft/internal.js";
+import type { EtcdOp, EtcdStep, Int64, NodeKVServer, StoreClient, Value } from "../../../kvraft/internal.js";
 import { type Runtime } from "../../../runtime/index.js";
 import { StateAccess } from "../../../service/server/state-access.js";
 import { NO_LIMITS } from "../../../service/internal.js";
@@ -107,12 +107,13 @@ export class Node {
   readonly store = new KvStore();
   /** The end of the restore in progress. */
   restoring: Promise<void> | null = null;
-  readonly server = Object.assign(new StateAccess(() => this.restoring), {
+  readonly server = {
     store: this.store,
+    access: new StateAccess(() => this.restoring),
+    replica: { rsm: { onApplied: undefined as (() => void) | undefined }, state: { isServing: true } },
     lastApplied: 0,
-    isServing: true,
     raft: { getState: () => ({ term: 1 }) },
-  });
+  };
   readonly runtime: Runtime;
   readonly memory: Memory;
   readonly replica: Replica;
@@ -120,7 +121,7 @@ export class Node {
   readonly #historyBytes: number;
 
   constructor(runtime: Runtime, { historyBytes = 64 << 20, maxWatches = 1e6, memoryBytes = 256 << 20 }: NodeOptions) {
-    const server = this.server as object as KVReplica;
+    const server = this.server as object as NodeKVServer;
     const client = { query: () => Promise.resolve(0) } as object as StoreClient;
     this.runtime = runtime;
     this.memory = new Memory(memoryBytes);

@@ -315,7 +315,7 @@ describe("a snapshot", () => {
       const changesFrom = history.changesFrom.bind(history);
       let isScanning = false;
       history.changesFrom = function* (...args) {
-        node.server.endViews();
+        node.server.access.endViews();
         node.restoring = node.runtime.clock.sleep(1100);
         const [change] = changesFrom(...args);
         try {
@@ -326,7 +326,7 @@ describe("a snapshot", () => {
       };
       const client = await node.watch({ key, startRevision: 1 });
       await node.settle(1000);
-      expect([node.server.isReadable, isScanning]).toEqual([false, false]);
+      expect([node.server.access.isReadable, isScanning]).toEqual([false, false]);
       node.install([put(key)]);
       node.restoring = null;
       await node.settle(200);
@@ -415,11 +415,11 @@ test(
   "a replica that has diverged compacts its watches before its rebuild, and an installed snapshot does not",
   nodeStory(async (node) => {
     const client = await node.watch(ALL, { key: "b" });
-    node.server.endViews();
+    node.server.access.endViews();
     node.install([put("a")]);
     await node.settle();
     expect(client.lines()).toEqual(["0 @2 put a@2"]);
-    node.server.reportDivergence();
+    node.server.access.reportDivergence();
     node.restoring = new Promise(() => {});
     await node.settle();
     expect(client.lines()).toEqual(["0 @0 canceled 3", "1 @0 canceled 3"]);

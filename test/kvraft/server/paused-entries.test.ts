@@ -41,7 +41,7 @@ describe.each([
         reader.get("f0/0"),
         lister.list("f0/", { at: revision }).then(({ entries }) => entries.length),
         server.read(() => server.store.size),
-        server.snapshot().then(() => server.isReadable),
+        server.snapshot().then(() => server.access.isReadable),
         Promise.resolve(server.status().revision),
       ]);
       expect([...seen, await refused]).toEqual(["v", 100, 1001, true, revision, "NOT_TEXT"]);

@@ -30,7 +30,7 @@ export function withServer(
       const own = { clock: runtime.clock, random: runtime.random, [Internal.applySlice]: applySlice };
       return (server = startKVServer({ ...context, maxRaftState: 1e9, limits, runtime: own, engine, ...options }));
     });
-    const paused = () => poll(runtime.clock, { intervalMs: 1 }, () => !server.isReadable);
+    const paused = () => poll(runtime.clock, { intervalMs: 1 }, () => !server.access.isReadable);
     return tell({ runtime, server, paused, clerk: () => makeClerk(cluster.clientEnds(), { runtime }) });
   });
 }

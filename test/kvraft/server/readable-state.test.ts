@@ -27,7 +27,7 @@ test.each([
     vi.spyOn(server.raft, "readBarrier").mockResolvedValue();
     const waits = vi.spyOn(StateAccess.prototype, "whenReadable").mock;
     await read({ reader, replica, revision, server });
-    expect([server.isReadable, server.store.size]).toEqual([true, 0]);
+    expect([server.access.isReadable, server.store.size]).toEqual([true, 0]);
     // Background work passes no limits at first. A reader that has waited comes back with the same callback.
     const callbacks = waits.calls.map(([callback]) => callback);
     const [first] = waits.calls.find(([callback, limits], i) => limits && callbacks.indexOf(callback) === i);

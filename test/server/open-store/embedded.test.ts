@@ -10,7 +10,6 @@ import { SeededRandom, type Runtime } from "../../../runtime/index.js";
 import { openStore } from "../../../server/index.js";
 import { LocalReads } from "../../../server/local-reads.js";
 import { RULES } from "../../../server/space/snapshot-rules.js";
-import { HANDLERS } from "../../../service/internal.js";
 import { SimDisk, simulate } from "../../../sim/internal.js";
 import { byDepth, SEED } from "../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
@@ -127,16 +126,17 @@ test("a local read is left to the usual path while the state is half changed, no
   const readWith = (changes, query: Query = "k") => {
     const raft = { getState: () => ({ isLeader: true, term: 0 }) };
     const host = { prepare: () => changes.prepared ?? null, answer: () => null };
-    const kv = { isReadable: true, group: {}, versions: { cluster: 4 }, [HANDLERS]: { host }, ...changes.kv };
+    const replica = { versions: { cluster: 4 } };
+    const kv = { access: { isReadable: true }, group: {}, replica, handlers: { host }, ...changes.kv };
     const runtime = { clock: { now: () => 0 }, atTickEnd: () => {} };
     return new LocalReads({ raft, failure: null, ...changes, kv }, runtime, () => changes.isOpen ?? true).answer(query);
   };
   const reverse: Query = [QueryKind.list, "", "", "", 0, false, 0, 1];
   expect([readWith({}), readWith({}, reverse)]).toEqual([null, null]);
   const refused = [
-    readWith({ kv: { isReadable: false } }),
+    readWith({ kv: { access: { isReadable: false } } }),
     readWith({ kv: { group: { isSharded: true } } }),
-    readWith({ kv: { versions: { cluster: 2 } } }, reverse),
+    readWith({ kv: { replica: { versions: { cluster: 2 } } } }, reverse),
     readWith({ failure: new Error("the disk has failed") }),
     readWith({ prepared: Promise.resolve() }),
     readWith({ isOpen: false }),

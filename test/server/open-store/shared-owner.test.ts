@@ -7,7 +7,7 @@ import { LocalReads } from "../../../server/local-reads.js";
 import { withDirectReads } from "../../../server/shared/direct-reads.js";
 import { withExitWindows } from "../../../server/shared/exit-window.js";
 import { hasAppliedAll } from "../../../server/shared/owner.js";
-import { HANDLERS, Status } from "../../../service/internal.js";
+import { Status } from "../../../service/internal.js";
 import { simulate } from "../../../sim/internal.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { withNodes } from "../../harness/sim/node-story.js";
@@ -60,7 +60,7 @@ test.each(ENGINE_NAMES)(
         expect(ask([["k", "brief"], false])).toEqual([Status.ok, 1, [["v", 1]]]);
         expect(ask([["brief"], true])).toBe("the usual way");
         // A clerk of release 0.6.0 sends its next write while its read waits.
-        const held = group.kv[HANDLERS].host.answer("brief");
+        const held = group.kv.handlers.host.answer("brief");
         await node.clerk.put("brief", "later");
         expect(await held).toBeNull();
       },

@@ -180,7 +180,7 @@ describe.each([
         const report = await restoreInto(cluster, backup, { ids: [2, 3], engine }, own);
         expect(report.customGroups).toEqual(["journal"]);
         expect(await cluster.node(2).rsm("journal").query(null)).toEqual(lines);
-        expect((await cluster.leader("journal")).groupOf("journal").service.sessions).toBe(0);
+        expect((await cluster.leader("journal")).groupOf("journal").service.state.size).toBe(0);
         expect(kvOf(cluster, 2).store?.revision).toBe(report.revision);
       },
       { settings: { engine: from } },

@@ -131,7 +131,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await client.clerk.put("brief", "first", { ttlMs: 1000 });
       stallDisks(world);
       await clock.sleep(5000);
-      const ask = cluster.node(leader).groupOf("kv").service.service.handlers.get("Ask");
+      const ask = cluster.node(leader).groupOf("kv").kv.service.handlers.get("Ask");
       const refusal = (index) => [index, expect.stringContaining("upgrade the client"), /* isVersion */ true];
       expect(await ask([["brief", "other"], false])).toEqual([Status.denied, leader, [refusal(0), refusal(1)]]);
     }));

@@ -23,10 +23,12 @@ function modelOf(runtime, { entries = 0, logBytes = 0, fileBytes = 0, isLeader =
     lastApplied: lastIndex,
     group: { slots: new Map() },
     store: { unpagedKeys: 0 },
-    versions: { cluster: 1 },
     status: () => ({ keys: 0, bytes: 0, historyBytes: 0 }),
-    newCommands: entries,
-    hurrySnapshots: (isInHurry: boolean) => void (model.isInHurry = isInHurry),
+    access: {},
+    replica: {
+      state: { newCommands: entries },
+      rsm: { hurrySnapshots: (isInHurry: boolean) => void (model.isInHurry = isInHurry) },
+    },
   };
   const group = { kv, raft, integrity: model, failure: null, suspension: { cause: null }, snapshotBytes: 0 };
   const compact = () => new Promise<void>((resolve) => void model.endCompaction.push(resolve));

@@ -46,7 +46,7 @@ test.each([
 });
 
 test.each([false, true])("a server has converged only if it is not restoring a snapshot: %s", (isRestoring) => {
-  const kv = { isRestoring, raft: { status: () => ({ appliedIndex: 7, commitIndex: 7 }) } };
+  const kv = { replica: { rsm: { isRestoring } }, raft: { status: () => ({ appliedIndex: 7, commitIndex: 7 }) } };
   const sim = { core: { servers: [0] }, cluster: { machine: () => ({ kv }) } };
   expect(Reflect.get(SimulatedCluster.prototype, "hasConverged", sim)).toBe(!isRestoring);
 });

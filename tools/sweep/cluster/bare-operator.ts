@@ -218,7 +218,7 @@ export class BareOperator implements Operator, ClusterObserver {
     // A disk that is lost during a rolling upgrade could never be replaced: the upgrade waits for all members, and a
     // change of the members waits for the upgrade.
     const version = finalClusterVersion(this.#sim.plan);
-    const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.versions.cluster === version;
+    const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.replica.versions.cluster === version;
     const voters = this.#target.members.filter(({ isVoter }) => isVoter);
     const informed = voters.filter(({ id }) => id !== victim.number && this.#hasTarget(id) && isUpgraded(id));
     return 2 * informed.length > voters.length && this.#isTargetKnown();

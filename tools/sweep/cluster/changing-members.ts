@@ -1,7 +1,7 @@
 // The wiring that a simulated bare server (a `KVServer` without a node around it) needs if the members change. A whole
 // node gets the same from its transport and its system group. An incarnation is the server on one disk.
 
-import type { KVReplica } from "../../../kvraft/internal.js";
+import type { NodeKVServer } from "../../../kvraft/internal.js";
 import { Reconciler, resolveReplicaConfig, type DesiredMembers, type MemberOptions } from "../../../consensus/index.js";
 import { serverName, type Host, type Process } from "../../../sim/internal.js";
 import type { Plan } from "../plan/plan.js";
@@ -47,12 +47,16 @@ export function memberOptions(me: number, { machineOf }: MembersContext): Member
 }
 
 /** Runs the production reconciler for the rest of a boot. */
-export function reconcile({ clock, me }: Process, kv: KVReplica, { desiredAt, onError, plan }: MembersContext): void {
+export function reconcile(
+  { clock, me }: Process,
+  kv: NodeKVServer,
+  { desiredAt, onError, plan }: MembersContext,
+): void {
   const reconciler = new Reconciler({
     log: kv.raft,
     clock,
     // The members change only after the upgrade, because the check in upgrades.ts tracks only the initial members.
-    desired: () => (kv.versions.cluster >= finalClusterVersion(plan) ? desiredAt(me) : null),
+    desired: () => (kv.replica.versions.cluster >= finalClusterVersion(plan) ? desiredAt(me) : null),
     electionTimeoutMs: resolveReplicaConfig(plan.raft).electionTimeoutMinMs,
     onError: (error) => onError(me, error),
   });

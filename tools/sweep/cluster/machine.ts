@@ -6,7 +6,7 @@
 // is still the current one, so that a crashed process has no effect.
 
 import { concatBytes, Internal } from "../../../runtime/index.js";
-import { startKVServer, type KVReplica, type KVServerOptions } from "../../../kvraft/internal.js";
+import { startKVServer, type NodeKVServer, type KVServerOptions } from "../../../kvraft/internal.js";
 import { joinChunks, NO_LIMITS, type Replicated, type Results, type Sessions } from "../../../service/internal.js";
 import { pagingOptionsOf, resolveReplicaConfig } from "../../../consensus/index.js";
 import { openStorage, type DurableStorage } from "../../../storage/index.js";
@@ -33,7 +33,7 @@ export interface MachineContext extends MembersContext, WatchContext {
   /** The program to run, or null for the bare key/value server. */
   readonly program: Program | null;
   /** Starts the bare server in place of `startKVServer`. */
-  readonly startServer?: ((options: KVServerOptions, machine: KvMachine) => KVReplica) | undefined;
+  readonly startServer?: ((options: KVServerOptions, machine: KvMachine) => NodeKVServer) | undefined;
 }
 
 /** A machine that runs a server of the key/value store, and reports its events to the hub. */
@@ -63,7 +63,7 @@ export class KvMachine extends Machine {
   readonly wallClock = new WallClock(this.number);
   /** The latest boot of the program. */
   process: Process | null = null;
-  kv: KVReplica | null = null;
+  kv: NodeKVServer | null = null;
   storage: DurableStorage | null = null;
   #service: WatchedState | null = null;
   readonly #context: MachineContext;
@@ -193,7 +193,7 @@ export class KvMachine extends Machine {
   #serve(process: Process, storage: DurableStorage): void {
     const { plan } = this.#context;
     const options = this.#serverOptions(process, storage);
-    const kv = this.#context.startServer?.(options, this) ?? (startKVServer(options) as KVReplica);
+    const kv = this.#context.startServer?.(options, this) ?? (startKVServer(options) as NodeKVServer);
     this.kv = kv;
     process.serve(kv.service, kv.raft.service);
     this.#reportMembers(process.boot, kv);
@@ -251,7 +251,7 @@ export class KvMachine extends Machine {
     return watchState(state, this, process, this.processor, this.#context);
   }
 
-  #reportMembers(boot: number, { raft }: KVReplica): void {
+  #reportMembers(boot: number, { raft }: NodeKVServer): void {
     const { hub, plan } = this.#context;
     if (plan.members === undefined) return;
     const report = (): void => {

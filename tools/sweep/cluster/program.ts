@@ -1,7 +1,7 @@
 // The interface through which the sweep runs whole nodes instead of bare `KVServer`s, without importing them.
 // nodes/program.ts implements it.
 
-import type { Clerk, KVReplica } from "../../../kvraft/internal.js";
+import type { Clerk, NodeKVServer } from "../../../kvraft/internal.js";
 import type { Member } from "../../../consensus/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import type { MakeLog, Replicated } from "../../../service/internal.js";
@@ -74,7 +74,7 @@ export interface ProgramWatch {
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R>;
   engine(make: MakeLog): MakeLog;
   /** Reports the key/value server once it has started. */
-  begun(kv: KVReplica | null): void;
+  begun(kv: NodeKVServer | null): void;
   failed(error: Error): void;
   /** The server has learned that it is no member any more, and exits. */
   removed(): void;

@@ -5,7 +5,7 @@
 // within a time limit, the liveness bound. Plans call that majority the `core`, which is unrelated to a consensus core.
 
 import type { Clock, Runtime } from "../../../runtime/index.js";
-import { ReadResultAt, type KVReplica, type KVServerOptions } from "../../../kvraft/internal.js";
+import { ReadResultAt, type NodeKVServer, type KVServerOptions } from "../../../kvraft/internal.js";
 import type { Link } from "../../../sim/internal.js";
 import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/internal.js";
 import { startDns } from "./dns.js";
@@ -30,7 +30,7 @@ const POLL_MS = 20;
 
 /** The sharded store of which a simulated cluster is one group. */
 export interface Sharding {
-  startServer(options: KVServerOptions, machine: KvMachine): KVReplica;
+  startServer(options: KVServerOptions, machine: KvMachine): NodeKVServer;
   /** Returns a factory of routed clerks, for the current boot of a client's host. */
   makeClerks(client: number, runtime: Runtime): ClerkMaker;
   /** Returns the links between a client and the servers of all groups. */
@@ -148,7 +148,7 @@ export class SimulatedCluster implements ClusterState {
   /** Whether all healed servers are running, and have applied everything that any of them has committed. */
   get hasConverged(): boolean {
     const servers = this.core.servers.map((i) => this.cluster.machine(i).kv);
-    if (servers.some((kv) => kv?.isRestoring)) return false;
+    if (servers.some((kv) => kv?.replica.rsm.isRestoring)) return false;
     const statuses = servers.map((kv) => kv?.raft.status());
     const commitIndex = statuses[0]?.commitIndex;
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);

@@ -38,7 +38,9 @@ export class Upgrades implements ClusterObserver {
   get isDone(): boolean {
     const { cluster, core, plan } = this.#sim;
     if (core.others.length > 0 || this.#pinned.size > 0) return true;
-    return core.servers.every((server) => cluster.machine(server).kv?.versions.cluster === finalClusterVersion(plan));
+    return core.servers.every(
+      (server) => cluster.machine(server).kv?.replica.versions.cluster === finalClusterVersion(plan),
+    );
   }
 
   started({ server, stored }: ClusterEventOf<"started">): void {

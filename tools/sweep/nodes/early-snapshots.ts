@@ -1,4 +1,4 @@
-import type { KVReplica } from "../../../kvraft/internal.js";
+import type { NodeKVServer } from "../../../kvraft/internal.js";
 
 /**
  * A node takes an early snapshot, to keep its restart short, after about 50,000 writes. Counting each write this many
@@ -7,7 +7,7 @@ import type { KVReplica } from "../../../kvraft/internal.js";
 const WRITE_WEIGHT = 10_000;
 
 /** Makes a node overestimate the time to replay this server's log, so that a short run has early snapshots. */
-export function hastenEarlySnapshots(kv: KVReplica | null): void {
+export function hastenEarlySnapshots(kv: NodeKVServer | null): void {
   if (kv === null) return;
   const counted = (): number => Reflect.get(Object.getPrototypeOf(kv), "newCommands", kv);
   Object.defineProperty(kv, "newCommands", { get: () => WRITE_WEIGHT * counted(), configurable: true });

@@ -43,19 +43,19 @@ export function watchLimits(node: KvNode, heapsMib: Heaps, { clock }: Runtime, f
 
 function limitProblem(node: KvNode, heapsMib: Heaps): string | null {
   const { isLeader, raft, service } = node.groupOf("kv");
-  const { heapBytes } = service.limits;
+  const { heapBytes } = service.state.limits;
   // A `maxStateBytes` replaces the limit on the heap.
   if (!isLeader || heapBytes === undefined) return null;
   const { term, members: voters, followers } = raft.status();
   const isWorking = followers.filter(({ active, isVoter }) => active && isVoter).length + 1 > voters.length / 2;
-  if (!isWorking || service.isRestoring || !service.isCaughtUp) return null;
+  if (!isWorking || service.rsm.isRestoring || !service.isCaughtUp) return null;
 
   const stores = Object.values(node.status().groups).filter(({ kind }) => kind === "kv").length;
   // The voters whose heap is large enough for the limit: after 32 MiB, a third of the heap is shared by the stores.
   const holders = voters.filter((id) => (heapOf(heapsMib, id) - 32 * MIB) / 3 / stores >= heapBytes);
   if (holders.includes(node.id) && holders.length > voters.length / 2) return null;
   // A leader whose entries are stuck cannot change the limits.
-  if (service.pending.entries > 0 || !raft.status().isSettled) return null;
+  if (service.rsm.pending.entries > 0 || !raft.status().isSettled) return null;
   const limit = `node ${node.id} leads term ${term} with a limit of ${heapBytes} bytes of heap`;
   return `${limit}, which of the voters [${voters.join()}] only [${holders.join()}] can hold`;
 }

@@ -8,7 +8,7 @@
 import { forkRandom, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
-import type { KVReplica, KVServerOptions } from "../../../kvraft/internal.js";
+import type { NodeKVServer, KVServerOptions } from "../../../kvraft/internal.js";
 import { NO_LIMITS } from "../../../service/internal.js";
 import {
   GroupLeftError,
@@ -257,7 +257,7 @@ export class ShardedStore {
   }
 
   /** Starts a shard server whose commands, entries and restores the oracle sees. */
-  #startServer(group: number, options: KVServerOptions, machine: KvMachine): KVReplica {
+  #startServer(group: number, options: KVServerOptions, machine: KvMachine): NodeKVServer {
     const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
     const chaosLimits = planned?.[machine.number] ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = this.#isCalm ? NO_LIMITS : chaosLimits;

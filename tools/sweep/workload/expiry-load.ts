@@ -120,7 +120,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     const isHealed = leader !== null && core.servers.some((server) => cluster.machine(server) === leader);
     const isServing = (): boolean => {
       const kv = leader?.kv;
-      if (!isHealed || !kv || kv.isRestoring) return false;
+      if (!isHealed || !kv || kv.replica.rsm.isRestoring) return false;
       const { isLeader, term: now } = kv.raft.getState();
       return isLeader && now === term && kv.raft.status().isSettled;
     };

@@ -114,14 +114,14 @@ test("closes with the client, which lets pending calls finish and ends the sessi
     const client = net.connect();
     const sum = client.rsm("sum");
     await sum.submit(1);
-    expect(service.sessions).toBe(1);
+    expect(service.state.size).toBe(1);
 
     const pending = sum.submit(2);
     const closing = client.close();
     expect(() => client.rsm("sum")).toThrow(expect.objectContaining({ code: "CLOSED" }));
     await expect(sum.submit(4)).rejects.toMatchObject(failure("CLOSED"));
     await closing;
-    expect([await pending, service.sessions]).toEqual([3, 0]);
+    expect([await pending, service.state.size]).toEqual([3, 0]);
   }));
 
 test("a call that outlasts the client's close fails with STOPPED", () =>
@@ -188,7 +188,7 @@ test("goes on after a restore of the cluster, without a call on its lost session
     onTestFinished(() => call.mockRestore());
     expect(await sum.submit(2)).toBe(3);
     expect(call.mock.calls.find(([, method]) => method.startsWith("sum/"))[1]).toBe(`sum/Group.${Method.register}`);
-    expect(service.sessions).toBe(1);
+    expect(service.state.size).toBe(1);
   }));
 
 test("returns one plain Client for each group and gate, until that is closed", () =>

@@ -141,7 +141,7 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
       void net
         .node(1)
         .groupOf("kv")
-        .kv!.rebuild(() => new Promise(() => {}));
+        .kv!.replica.rsm.rebuild.start(() => new Promise(() => {}));
       await west.transferLeadership(2);
       await sleep(4000);
       expect([watch.code, follow.last?.values.get(KEY)]).toEqual(["COMPACTED", "1000"]);

@@ -117,7 +117,7 @@ test("a sole voter adapts the limits without a write", () =>
       cluster.machine(1).heapBytes = SMALL * HEAP_PER_BYTE;
       await cluster.start(1);
       await cluster.runtime.clock.sleep(SETTLE_MS);
-      expect(cluster.node(1).groupOf("kv").service.limits.heapBytes).toBe(SMALL);
+      expect(cluster.node(1).groupOf("kv").service.state.limits.heapBytes).toBe(SMALL);
     },
     { settings, nodes: 1 },
   ));
@@ -151,7 +151,7 @@ test("a store above the new limit keeps the old one from its upgrade until it fi
       });
       await restart(cluster, sizes);
       await fill(cluster, 40);
-      expect(cluster.node(1).groupOf("kv").service.limits[Internal.basis]).toBeUndefined();
+      expect(cluster.node(1).groupOf("kv").service.state.limits[Internal.basis]).toBeUndefined();
       unreported.mockRestore();
       await restart(cluster, sizes);
       await lead(cluster, 2);

@@ -151,7 +151,7 @@ test.each([
     const status = { appliedIndex, lastIndex: 1, lastIncludedIndex: 0 };
     const raft = { status: () => ({ ...status }), stateSize: () => 0, members: () => ({ latest: { members: [1] } }) };
     const empty = { group: { slots: new Map() }, store: {}, status: () => ({ keys: 0, bytes: 0, historyBytes: 0 }) };
-    const kv = { ...empty, lastApplied: Infinity, versions: { cluster: 1 } };
+    const kv = { ...empty, lastApplied: Infinity, access: {}, replica: { state: {}, rsm: {} } };
     const group = { kv, failure: null, suspension: { cause: null }, snapshotBytes: 50 * MIB, raft };
     const compact = vi.fn<() => Promise<void>>(async () => void (isFreed && status.lastIncludedIndex++));
     const files = { fileBytes: 50 * MIB, compact, replay: { loading: null, keepsLog: false } };

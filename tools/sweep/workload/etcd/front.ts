@@ -22,7 +22,7 @@ import {
   VERSION_GATE,
   type EtcdOp,
   type EtcdTxnResult,
-  type KVReplica,
+  type NodeKVServer,
   type StoreClient,
 } from "../../../../kvraft/internal.js";
 import { Client } from "../../../../service/internal.js";
@@ -74,7 +74,7 @@ export class Front {
   readonly #client: StoreClient;
   readonly #leases: LeaseService;
 
-  constructor(sim: SimulatedCluster, host: number, server: KVReplica, process: Process) {
+  constructor(sim: SimulatedCluster, host: number, server: NodeKVServer, process: Process) {
     const runtime = { ...process, random: forkRandom(process.random, "etcd") };
     this.clock = runtime.clock;
     this.isHealed = () => sim.core.servers.includes(process.me);
