@@ -85,7 +85,7 @@ export type { RenewalRecord } from "./server/lease-expiry.js";
 export { withLeases, withOwners, type KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES, maxReplyBytesOf, savedHistoryOf } from "./server/options.js";
 export { OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/options.js";
-export { maxBytesOf, NodeKVServer, startStore } from "./server/server.js";
+export { maxBytesOf, NodeKVServer, startStoreHost } from "./server/server.js";
 export { StoreHost, type KvReplica } from "./server/store-host.js";
 export { STREAM_TIMEOUT_MS, StreamHub, withStreams } from "./server/stream-hub.js";
 

@@ -35,7 +35,7 @@ const DEPOSED_PAUSE_MS = 5;
  * Expires leases while this server leads. It forwards the store's lease events to the `TermExpiry` of the current term.
  */
 export class LeaseExpiry implements LeaseListener {
-  /** Set only if this server shares its data directory with other processes. */
+  /** Set, before this server leads, only if it shares its data directory with other processes. */
   renewalRecord: RenewalRecord | undefined;
   /** Set only in a store that one process has to itself. `LeaseExpiryOptions` describes it. */
   isHeldHere: LeaseExpiryOptions["isHeldHere"];

@@ -42,7 +42,7 @@ import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
 import type { Granted } from "../store/leases/leases.js";
 import { list } from "../store/reads.js";
-import { LeaseExpiry, type RenewalRecord } from "./lease-expiry.js";
+import { LeaseExpiry } from "./lease-expiry.js";
 import { withOwners } from "./lease-guard.js";
 import { ListSeeker } from "./list-seeker.js";
 import { maxReplyBytesOf, type KVServerOptions } from "./options.js";
@@ -90,12 +90,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly store: KvStore;
   readonly streams: StreamHub;
   readonly context: HostContext;
+  readonly expiry: LeaseExpiry;
   readonly #replica: KvReplica;
   readonly #access: StateAccess;
   readonly #clock: Clock;
   /** Undefined unless the store is a shard. */
   readonly #route: Route | undefined;
-  readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
   #decodeTimer: TimerHandle | undefined;
   #isClosed = false;
@@ -119,9 +119,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.#slicer = new TimeSlicer(1, turnsOf(this.#clock));
     this.#seeker = new ListSeeker(store);
 
-    this.#expiry = this.#newExpiry(context);
-    store.leases.listener = this.#expiry;
-    this.#expiry.startOrStop();
+    this.expiry = this.#newExpiry(context);
+    store.leases.listener = this.expiry;
+    this.expiry.startOrStop();
 
     // `store.watchers` holds the long polls of watches without a stream, and reports when it is no longer empty.
     store.watchers.onFirst = () => this.#startIdleTimer();
@@ -139,7 +139,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   /** Call it whenever this server may have gained or lost leadership. */
   onStateChange(): void {
-    this.#expiry.startOrStop();
+    this.expiry.startOrStop();
     if (this.#replica.leadingTerm === 0) this.releaseWatches();
   }
 
@@ -151,7 +151,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
-    this.#expiry.close();
+    this.expiry.close();
     if (this.#idleTimer !== undefined) this.#clock.clearTimeout(this.#idleTimer);
     if (this.#decodeTimer !== undefined) this.#clock.clearTimeout(this.#decodeTimer);
     this.#isClosed = true;
@@ -183,26 +183,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.#replica.commit(command as WriteOp);
   }
 
-  get expiryLagMs(): number {
-    return this.#expiry.lagMs;
-  }
-
   /**
    * Whether this leader has deleted every key that expired over `agoMs` ago, also during downtime. The state must have
    * all entries of earlier terms.
    */
   hasExpiredAll(agoMs: number): boolean {
-    return this.#expiry.untilCaughtUp() === null && this.#expiry.lagMs <= agoMs;
-  }
-
-  /** Call it before this server leads. */
-  recordRenewals(record: RenewalRecord): void {
-    this.#expiry.renewalRecord = record;
-  }
-
-  /** Keeps a lease from expiring for as long as a Clerk in this process holds it. */
-  keepLeases(isHeldHere: (id: number | bigint) => boolean): void {
-    this.#expiry.isHeldHere = isHeldHere;
+    return this.expiry.untilCaughtUp() === null && this.expiry.lagMs <= agoMs;
   }
 
   /**
@@ -305,12 +291,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    * on a change of leader, the client asks again.
    */
   #awaitExpiry(key: string, missingAt: (revision: number) => QueryResult): Promise<QueryResult> | null {
-    if (!this.#expiry.holdsReads) return null;
+    if (!this.expiry.holdsReads) return null;
     const { encodeKey, items, leases, revision } = this.store.view;
     const item = items.get(encodeKey(key));
     const lease = leases.get(item?.lease ?? NO_LEASE);
     const hasTtl = lease?.isDedicated === true;
-    if (!hasTtl || !this.#expiry.isOverdue(lease)) return null;
+    if (!hasTtl || !this.expiry.isOverdue(lease)) return null;
 
     const watch = this.store.query([QueryKind.changes, key, revision + 1]) as Promise<ChangesResult | Compacted>;
     return watch.then((result) => {
@@ -322,12 +308,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #survey([kind, prefix, cursor]: SurveyQuery, caller: Caller | undefined): SurveyPage<unknown> {
     const { view } = this.store;
     if (kind === QueryKind.sizes) return sizesPage(view, prefix, cursor);
-    return leasesPage(view, prefix, cursor, { caller, remainingMs: (lease) => this.#expiry.remainingMs(lease) });
+    return leasesPage(view, prefix, cursor, { caller, remainingMs: (lease) => this.expiry.remainingMs(lease) });
   }
 
   #timeToLive(id: Int64): LeaseTtlResult {
     const lease = this.store.leaseOf(id);
-    return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
+    return lease === undefined ? null : [this.expiry.remainingMs(lease), lease.ttlMs];
   }
 
   // ---- keep-alives --------------------------------------------------------------------------------------------------
@@ -348,7 +334,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (typeof query === "string" || query[0] !== QueryKind.renewLease) return undefined;
     const { items, leases } = this.store.view;
     const lease = leases.get(query[RenewLeaseQueryAt.lease]);
-    if (lease === undefined || !this.#expiry.isRenewing(lease)) return undefined;
+    if (lease === undefined || !this.expiry.isRenewing(lease)) return undefined;
 
     // A dedicated lease ends with its only key, which a half-applied entry may have removed. A rollback could still
     // bring the key back, so that keep-alive has to wait.
@@ -371,7 +357,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
     // Reads wait for a new leader to expire the overdue keys.
-    const catchingUp = this.#expiry.untilCaughtUp();
+    const catchingUp = this.expiry.untilCaughtUp();
     if (catchingUp !== null && queries.some(readsKeys)) return catchingUp;
 
     // Collect the leases to renew, and the oldest revision that any query names.
@@ -387,7 +373,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     }
 
     // A lease's first keep-alive in a term may have to wait for its log entry.
-    const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
+    const renewing = leases.length === 0 ? null : this.expiry.logRenewals(leases);
     if (oldest === Infinity) return renewing;
 
     const unindexedChanges = this.store.history.countUnindexedFrom(oldest);
@@ -420,7 +406,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     // Without wall clocks, TTLs stand still while there is no leader, so none has run out meanwhile.
     if (this.context.wallClocks === undefined) return null;
     const { catchUp } = this.#replica;
-    return catchUp.isDone ? this.#expiry.untilCaughtUp(ops) : catchUp.wait();
+    return catchUp.isDone ? this.expiry.untilCaughtUp(ops) : catchUp.wait();
   }
 
   /** Adds the leader's timestamp to each write that sets a TTL, and the caller as the owner of each new lease. */
@@ -444,7 +430,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   /** Returns the write with the leader's timestamp, if it sets a TTL. `admit` must have just returned null for it. */
   stamped<T extends WriteOp | null>(op: T): T {
-    return this.#expiry.stamped(op);
+    return this.expiry.stamped(op);
   }
 
   // ---- background work ----------------------------------------------------------------------------------------------

@@ -132,7 +132,7 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
 async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, signal: AbortSignal): Promise<void> {
   const { directory, runtime, isCommand } = sharing;
   const server = group.kv as NodeKVServer;
-  server.host.recordRenewals(ledger);
+  server.host.expiry.renewalRecord = ledger;
   // A `kvraft` command owns the store only briefly, so it must not replace the application's size limits with its own.
   if (isCommand) keepLimits(server);
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);

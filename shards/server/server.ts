@@ -3,7 +3,13 @@
 
 import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
-import { KV_SERVER_OPTIONS, maxReplyBytesOf, NodeKVServer, savedHistoryOf, startStore } from "../../kvraft/internal.js";
+import {
+  KV_SERVER_OPTIONS,
+  maxReplyBytesOf,
+  NodeKVServer,
+  savedHistoryOf,
+  startStoreHost,
+} from "../../kvraft/internal.js";
 import type { KVServer, KVServerOptions, KVServerStatus, StoreHost } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
 import { isShardCommand, isShardQuery, MAP_SHARD } from "../protocol.js";
@@ -54,7 +60,7 @@ export class NodeShardServer extends NodeKVServer implements ShardServer {
   /** @internal Use `startShardServer`. */
   constructor({ shardOf, ...options }: ShardServerOptions) {
     const group = new GroupStore(savedHistoryOf(options), maxReplyBytesOf(options), shardOf);
-    const plainHost = startStore(options, group, {
+    const plainHost = startStoreHost(options, group, {
       isCommand: isShardCommand,
       isQuery: isShardQuery,
       guard: (plain, keyGuard, isCaughtUp) => withShards(plain, keyGuard, group, isCaughtUp),
@@ -99,9 +105,7 @@ export class NodeShardServer extends NodeKVServer implements ShardServer {
     // These two fields are optional in the status, so they need a start value. `uncountedBytes` is the memory that long
     // text values take beyond what `bytes` counts for them.
     const status = { uncountedBytes: 0, expiryLagMs: 0, ...super.status() };
-    for (const { host } of this.#shardHost.hosted.values()) {
-      status.expiryLagMs = Math.max(status.expiryLagMs, host.expiryLagMs);
-    }
+    for (const { expiry } of this.#hostsOfShards()) status.expiryLagMs = Math.max(status.expiryLagMs, expiry.lagMs);
     for (const [shard, { store }] of this.group.slots) {
       if (store === undefined || shard === MAP_SHARD) continue;
       status.keys += store.size;

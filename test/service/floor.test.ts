@@ -94,7 +94,7 @@ describe.each([
         query: servers.client.query(null),
         read: leader.read(() => leader.replica.versions.cluster),
         comparison: leader.replica.compare(/* isUrgent */ false),
-        own: leader["commit"](2),
+        own: leader.replica.commit(2),
       }).map(([name, call]) => call.finally(() => settled.push(name)));
 
       servers.voices[first!] = "current";

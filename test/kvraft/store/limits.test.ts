@@ -16,7 +16,7 @@ import {
   type WriteOp,
   type WriteResult,
 } from "../../../kvraft/internal.js";
-import { NodeKVServer, startStore } from "../../../kvraft/server/server.js";
+import { NodeKVServer, startStoreHost } from "../../../kvraft/server/server.js";
 import { concatBytes, decode, encode } from "../../../runtime/index.js";
 import { type ApplyContext, NO_LIMITS, type StateLimits } from "../../../service/internal.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
@@ -131,7 +131,8 @@ describe("limits as a client sees them", () => {
       const cluster = new ServiceCluster<KVServer>(
         runtime,
         3,
-        (context) => new NodeKVServer(startStore({ ...context, maxRaftState: -1, runtime }, new LimitedStore(limits))),
+        (context) =>
+          new NodeKVServer(startStoreHost({ ...context, maxRaftState: -1, runtime }, new LimitedStore(limits))),
       );
       const clerk = makeClerk(cluster.clientEnds(), { runtime });
       await clerk.put("x", "12345");
@@ -152,7 +153,7 @@ describe("limits as a client sees them", () => {
       const cluster = new ServiceCluster<KVServer>(
         runtime,
         1,
-        (context) => new NodeKVServer(startStore({ ...context, maxRaftState: -1, runtime }, store)),
+        (context) => new NodeKVServer(startStoreHost({ ...context, maxRaftState: -1, runtime }, store)),
       );
       const clerk = makeClerk(cluster.clientEnds(), { runtime });
       for (const call of [clerk.get("x"), clerk.read("x"), clerk.append("x", "a")]) {

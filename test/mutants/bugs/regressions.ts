@@ -217,7 +217,11 @@ export const regressionMutants: readonly Mutant[] = [
     name: "reverted-wait-for-restore",
     bug: "the sweep compares the state of a server that is still restoring a snapshot",
     edits: [
-      ["tools/sweep/cluster/simulated-cluster.ts", "if (servers.some((kv) => kv?.isRestoring)) return false;", ""],
+      [
+        "tools/sweep/cluster/simulated-cluster.ts",
+        "if (servers.some((kv) => kv?.replica.rsm.isRestoring)) return false;",
+        "",
+      ],
     ],
     scripts: ["test/tools/sweep/false-alarms.test.ts"],
   },
