@@ -1,5 +1,6 @@
 // The proposals of one server that wait for their log entries to be applied, and the backpressure on new proposals.
-// `Rsm` (rsm.ts) adds a waiter for each entry that it appends, and reports each entry that it applies.
+// `Rsm` (rsm.ts) adds a waiter for each entry that it appends, and reports each entry that it applies. The
+// waiter passes the result to proposer.ts, which makes the reply.
 //
 // A waiter has the term of its entry as well as the index, because a new leader can put another entry at that index.
 
