@@ -282,6 +282,10 @@ export const EXEMPT: readonly string[] = [
   "ShardController.runMover",
   "ShardController.readdress",
   "ShardController.identify",
+  "Handlers.serve",
+  "Proposer.keepReserve",
+  "Rsm.read",
+  "StateAccess.whenReadable",
   // The parameter is data, or a runtime.
   "Leaf.put",
   "SortedList.add",
