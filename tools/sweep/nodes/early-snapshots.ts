@@ -9,6 +9,7 @@ const WRITE_WEIGHT = 10_000;
 /** Makes a node overestimate the time to replay this server's log, so that a short run has early snapshots. */
 export function hastenEarlySnapshots(kv: NodeKVServer | null): void {
   if (kv === null) return;
-  const counted = (): number => Reflect.get(Object.getPrototypeOf(kv), "newCommands", kv);
-  Object.defineProperty(kv, "newCommands", { get: () => WRITE_WEIGHT * counted(), configurable: true });
+  const { state } = kv.replica;
+  const counted = (): number => Reflect.get(Object.getPrototypeOf(state), "newCommands", state);
+  Object.defineProperty(state, "newCommands", { get: () => WRITE_WEIGHT * counted(), configurable: true });
 }
