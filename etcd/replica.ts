@@ -146,7 +146,7 @@ export class Replica {
     this.onUse?.();
     const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
     const start = { atMs: this.runtime.clock.now(), lastApplied: this.server.lastApplied };
-    if (!this.server.isServing) await this.#untilServing();
+    if (!this.server.replica.state.isServing) await this.#untilServing();
     const submitted = work < CHEAP_WORK ? this.#submit(op, start) : this.#submitCostly(op, start, work, holder);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
@@ -323,10 +323,10 @@ export class Replica {
    */
   async #untilServing(): Promise<void> {
     await this.#untilReadIndexApplied();
-    if (this.server.isServing) return;
+    if (this.server.replica.state.isServing) return;
     throw new EtcdError(
       Status.unavailable,
-      `kvraft: this node serves from cluster version ${MIN_SERVING_VERSION} on, but version ${this.server.versions.cluster} ` +
+      `kvraft: this node serves from cluster version ${MIN_SERVING_VERSION} on, but version ${this.server.replica.versions.cluster} ` +
         "is in force; use a node that is not upgraded yet, or upgrade a majority",
     );
   }

@@ -29,7 +29,7 @@ export class ReplayCheck {
     const hooks = kv.store.hooks;
     hooks.onDamagedCopy = (key) => {
       hooks.onDamagedCopy = undefined;
-      if (!kv.isServing) copyBeforeUpgrade(group, node, warn);
+      if (!kv.replica.state.isServing) copyBeforeUpgrade(group, node, warn);
       if (kv.lastApplied >= this.#endIndex) return;
       this.#hasWarned = true;
       const advice =
@@ -52,12 +52,12 @@ export class ReplayCheck {
 
   /** Whether a snapshot that is due must wait, because this leader may have to copy its log before it serves. */
   get mayNeedCopy(): boolean {
-    return !this.#group.service.isServing && this.#group.isLeader;
+    return !this.#group.service.state.isServing && this.#group.isLeader;
   }
 
   /** Whether even a compaction for lack of space must wait, because this leader does have to copy its log. */
   get awaitsCopy(): boolean {
-    return this.mayNeedCopy && this.#group.service.insteadOfUpgrade !== undefined;
+    return this.mayNeedCopy && this.#group.service.upgrader.insteadOfProposing !== undefined;
   }
 
   /** Whether optional snapshots must wait, because the replay has found such a comparison or may still find one. */
@@ -78,10 +78,10 @@ function copyBeforeUpgrade(group: Group, node: NodeDirectory, warn: (message: st
     hasFailed = true;
     return false;
   };
-  service.insteadOfUpgrade = async () => {
+  service.upgrader.insteadOfProposing = async () => {
     // Another leader may have raised the version, or a snapshot may have replaced the comparison.
-    const isTooLate = service.isServing || raft.status().lastIncludedIndex >= comparisonIndex;
-    if (isTooLate || (await copyGroup(node, group).catch(onFailure))) service.insteadOfUpgrade = undefined;
+    const isTooLate = service.state.isServing || raft.status().lastIncludedIndex >= comparisonIndex;
+    if (isTooLate || (await copyGroup(node, group).catch(onFailure))) service.upgrader.insteadOfProposing = undefined;
   };
 }
 

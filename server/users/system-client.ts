@@ -24,13 +24,13 @@ export class SystemClient extends GroupClient<unknown, unknown, unknown> {
 
   /** @throws VersionError or UnavailableError if the replica does not serve in time. Nothing was sent then. */
   override submit(command: unknown, options: ServiceCallOptions = {}): Promise<unknown> {
-    if (this.#service.isServing) return super.submit(command, options);
+    if (this.#service.state.isServing) return super.submit(command, options);
     return this.#untilServing(options.signal).then(() => super.submit(command, options));
   }
 
   async #untilServing(signal: AbortSignal | undefined): Promise<void> {
     const service = this.#service;
-    if (await poll(this.#clock, { ...SERVING_WAIT, ...(signal && { signal }) }, () => service.isServing)) return;
+    if (await poll(this.#clock, { ...SERVING_WAIT, ...(signal && { signal }) }, () => service.state.isServing)) return;
     if (!service.isCurrent) throw new UnavailableError("this node has not caught up with a leader yet; try again");
     throw new VersionError(versionTooLow(MIN_SERVING_VERSION, service.versions.cluster, /* isCluster */ true));
   }

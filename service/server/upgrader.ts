@@ -72,6 +72,8 @@ function commonRules(reports: readonly VersionReport[]): number {
  * no poll. The "allowed" one also counts the poll's answers. If it is higher, this group is the one that chooses it.
  */
 export class Upgrader {
+  /** While this is set, a round runs it in place of proposing a version entry. */
+  insteadOfProposing: (() => Promise<void>) | undefined;
   readonly #options: UpgraderOptions;
   #isInRound = false;
   #timer: TimerHandle | undefined;
@@ -152,7 +154,8 @@ export class Upgrader {
       if (!canReachFloor(answers, peers)) return await this.#giveWay(answers);
       cluster = MIN_SERVING_VERSION;
     }
-    if (cluster > current.cluster || allowed.rules > current.rules) await propose({ cluster, rules: allowed.rules });
+    if (cluster <= current.cluster && allowed.rules <= current.rules) return;
+    await (this.insteadOfProposing?.() ?? propose({ cluster, rules: allowed.rules }));
   }
 
   /** Leaves out the peers that have no endpoint, or give no valid reply in time. */
