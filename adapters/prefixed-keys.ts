@@ -13,9 +13,9 @@ import {
   LOCKS,
   MAX_TTL_MS,
   readValue,
-  unwrappedFacadeOf,
+  unwrappedCoreOf,
   type Clerk,
-  type ClerkFacade,
+  type ClerkCore,
   type Entry,
   type ListOptions,
   type Value,
@@ -61,8 +61,8 @@ interface ScanOptions extends Pick<ListOptions, "keysOnly" | "signal" | "withTtl
 }
 
 /**
- * The keys under one prefix. Some methods take a shortcut through the Clerk's *facade*, the internal object behind its
- * public methods. `unwrappedFacadeOf` returns none if the program has wrapped the Clerk, or has replaced the method
+ * The keys under one prefix. Some methods take a shortcut through the Clerk's *core*, the internal object behind its
+ * public methods. `unwrappedCoreOf` returns none if the program has wrapped the Clerk, or has replaced the method
  * that the shortcut would bypass.
  */
 export class PrefixedKeys {
@@ -72,7 +72,7 @@ export class PrefixedKeys {
   /**
    * If this is set, a call may share another call's read of the same key (shared-reads.ts). Only `keepOpen` sets it.
    */
-  readonly facadeForSharedReads: ClerkFacade | undefined;
+  readonly coreForSharedReads: ClerkCore | undefined;
   /** Whether the program may have wrapped `entry`, `put` or `delete`. Only `keepOpen` rules that out. */
   readonly isWrapped: boolean;
   readonly #separator: string;
@@ -83,9 +83,8 @@ export class PrefixedKeys {
     this.prefix = prefix;
     this.limits = limits;
     // A call that shares a read makes no call of `entry` itself.
-    this.facadeForSharedReads = openedClerk && unwrappedFacadeOf(openedClerk, "entry");
-    this.isWrapped =
-      openedClerk === undefined || unwrappedFacadeOf(openedClerk, "entry", "put", "delete") === undefined;
+    this.coreForSharedReads = openedClerk && unwrappedCoreOf(openedClerk, "entry");
+    this.isWrapped = openedClerk === undefined || unwrappedCoreOf(openedClerk, "entry", "put", "delete") === undefined;
     this.#separator = prefix.slice(-1);
   }
 
@@ -110,11 +109,11 @@ export class PrefixedKeys {
    */
   keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
     return this.use((clerk) => {
-      const facade = unwrappedFacadeOf(clerk);
+      const core = unwrappedCoreOf(clerk);
       // A wrapped Clerk cannot be kept open, and for a closing one it is too late. `work` then makes ordinary calls,
       // which a closing Clerk refuses with its usual error.
-      if (facade === undefined || facade.isClosing) return work(this);
-      return facade.keepOpen((openClerk) => work(this.#copyOn(openClerk, clerk)));
+      if (core === undefined || core.client.isClosing) return work(this);
+      return core.keepOpen((openClerk) => work(this.#copyOn(openClerk, clerk)));
     });
   }
 
@@ -147,8 +146,8 @@ export class PrefixedKeys {
   async value(name: string): Promise<Value | null> {
     const entry = await this.use((clerk) => {
       const key = this.keyOf(name);
-      const facade = unwrappedFacadeOf(clerk, "entry");
-      return facade === undefined ? clerk.entry(key, this.limits) : readValue(facade, key, this.limits);
+      const core = unwrappedCoreOf(clerk, "entry");
+      return core === undefined ? clerk.entry(key, this.limits) : readValue(core, key, this.limits);
     });
     return entry && entry.value;
   }

@@ -38,14 +38,14 @@ export class SharedReads {
    * from `PrefixedKeys.keepOpen`.
    */
   entry(keys: PrefixedKeys, name: string): Read {
-    if (keys.facadeForSharedReads === undefined) return keys.entry(name);
+    if (keys.coreForSharedReads === undefined) return keys.entry(name);
     const state = this.#stateOf(name);
     if (!state.blocksWrite) return this.#send(keys, name, state);
     if (!state.hasNewWaiter) void Promise.resolve().then(() => (state.hasNewWaiter = false));
     state.hasNewWaiter = true;
     let waiter: Waiter;
     const read: Read = new Promise((resolve) => state.waiters.add((waiter = { keys, resolve })));
-    return awaitEntry(keys.facadeForSharedReads, read, keys.limits).finally(() => state.waiters.delete(waiter));
+    return awaitEntry(keys.coreForSharedReads, read, keys.limits).finally(() => state.waiters.delete(waiter));
   }
 
   /** Like `entry`, but returns null if the read may have followed a later call that replaces or deletes the value. */

@@ -68,11 +68,12 @@ export type { MethodCall, CallFacts, Dispatch, Method } from "./client/call-tabl
 export { remainingOptionsOf, type StoreClient } from "./client/calls.js";
 export { Clerks } from "./client/clerks.js";
 export { withDefaultTimeout } from "./client/default-timeout.js";
-export { ClerkFacade, facadeOf } from "./client/facade.js";
+export { coreOf, type ClerkCore } from "./client/core.js";
+export { makeCore } from "./client/make-clerk.js";
 export { isLocalLeaseId } from "./client/ids.js";
 export { wasAborted } from "./client/leases/checked-signal.js";
 export { DEFAULT_TTL_MS } from "./client/leases/lease.js";
-export { awaitEntry, readValue, unwrappedFacadeOf } from "./client/shortcuts.js";
+export { awaitEntry, readValue, unwrappedCoreOf } from "./client/shortcuts.js";
 export { Surveyor } from "./client/surveyor.js";
 export { fromJson } from "./client/json.js";
 

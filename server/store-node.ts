@@ -4,7 +4,7 @@
 import {
   remainingOptionsOf,
   StoppedError,
-  type ClerkFacade,
+  type ClerkCore,
   type MethodCall,
   type Dispatch,
 } from "../kvraft/internal.js";
@@ -33,11 +33,7 @@ export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runti
 }
 
 /** Makes a clerk call `stop` once, after it has closed, even if its pending calls do not finish in time. */
-export function stopAfterClosing(
-  facade: ClerkFacade,
-  clock: Clock,
-  stop: (limits: CallOptions) => Promise<void>,
-): void {
+export function stopAfterClosing(core: ClerkCore, clock: Clock, stop: (limits: CallOptions) => Promise<void>): void {
   let stopping: Promise<void> | undefined;
   const closeAndStop = async (call: MethodCall, next: Dispatch): Promise<void> => {
     const [options = {}] = call.name === "close" ? (call.args as [CallOptions?]) : [];
@@ -50,7 +46,7 @@ export function stopAfterClosing(
       await (stopping ??= stop(timeLeft));
     }
   };
-  facade.intercept((call, next) => (call.facts.closes ? closeAndStop(call, next) : next(call)));
+  core.intercept((call, next) => (call.facts.closes ? closeAndStop(call, next) : next(call)));
 }
 
 /** A store that has failed cannot end the clerk's session, which is no reason for `close` to fail. */

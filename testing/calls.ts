@@ -4,7 +4,7 @@
 // Only the run that produces the page is recorded: it has a `RunRecorder`, which gives each call an id. The page lists
 // the HTTP requests of a process beside its Clerk calls, so both are recorded through the same observer.
 
-import { DEFAULT_TTL_MS, type Changes, type ClerkFacade, type HeldLock, type Lock } from "../kvraft/internal.js";
+import { DEFAULT_TTL_MS, type Changes, type ClerkCore, type HeldLock, type Lock } from "../kvraft/internal.js";
 import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
 import { hashString, rejectAtCaller, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
@@ -59,8 +59,8 @@ export class CallObserver {
     return [...this.#locks].some(({ signal }) => !signal.aborted);
   }
 
-  attach(facade: ClerkFacade): void {
-    facade.intercept((call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#observeCall(call, next)));
+  attach(core: ClerkCore): void {
+    core.intercept((call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#observeCall(call, next)));
   }
 
   /**

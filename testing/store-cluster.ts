@@ -7,7 +7,7 @@
 // The test and all programs share one real process. To tell whose code is running, the simulator keeps a scope for each
 // boot and one for the test's body. Each scope has its own clock object, so the current clock identifies the caller.
 
-import { ClerkFacade, KV_SERVICE, type Clerk } from "../kvraft/internal.js";
+import { KV_SERVICE, makeCore, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { checkIsOptions, forkRandom, integer, InvalidArgumentError, listOf } from "../runtime/index.js";
 import { mustBe, nonEmpty, oneOf, positive, optionalFields, timeOfDay, withDeadline } from "../runtime/index.js";
@@ -419,12 +419,12 @@ export class StoreCluster implements SimulatedCluster {
   }
 
   #makeClerk(member: Member, calls: CallObserver, servers: readonly ClientEnd[], runtime: Runtime): Clerk {
-    const facade = new ClerkFacade({ name: KV_SERVICE, servers, runtime: { ...runtime, warn: this.#context.warn } });
-    this.#context.history.attach(facade.plain.client);
-    calls.attach(facade);
+    const core = makeCore({ name: KV_SERVICE, servers, runtime: { ...runtime, warn: this.#context.warn } });
+    this.#context.history.attach(core.client);
+    calls.attach(core);
     this.#observers.set(member, calls);
-    this.#members.set(facade.clerk, member);
-    return facade.clerk;
+    this.#members.set(core.clerk, member);
+    return core.clerk;
   }
 
   #membersOf(side: unknown): Member[] {

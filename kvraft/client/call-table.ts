@@ -6,7 +6,7 @@
 // names.
 //
 // An interceptor that delays a call must delay the later ones too, or they would overtake it. The chain is in
-// facade.ts.
+// core.ts.
 
 import { rejectAtCaller, type CallOptions } from "../../runtime/index.js";
 import { isArrayCallback } from "../surplus-arguments.js";
@@ -79,8 +79,6 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   [Symbol.asyncDispose]: { optionsAt: null, known: [], closes: true },
 };
 
-const METHOD_NAMES = Reflect.ownKeys(CALLS) as readonly (keyof Clerk)[];
-
 export function returnsPromise(facts: CallFacts): boolean {
   return facts.returns === undefined;
 }
@@ -90,38 +88,29 @@ export function isWatchOrJob(facts: CallFacts): boolean {
   return !returnsPromise(facts) && facts.waits === true;
 }
 
+/**
+ * Who makes a call. Each caller has its own instance of the Clerk's class, and all three share one core.
+ * - "program": the user's code.
+ * - "internal": a lock, a job or another part of the Clerk.
+ * - "keptOpen": an operation that `close` waits for, such as a session store's save (`keepOpen` in core.ts).
+ */
+export type Caller = "program" | "internal" | "keptOpen";
+
 /** One call of a Clerk's method. It may take several calls of the service client (`Call` in service/client/call.ts). */
 export interface MethodCall {
   readonly name: keyof Clerk;
   readonly facts: CallFacts;
   /** An interceptor may replace arguments. */
   readonly args: unknown[];
-  /** Whether a lock, a job or another part of the Clerk makes the call, instead of the program. */
-  readonly isInternal: boolean;
-  /** Set if the call may run even while the Clerk is closing, because `close` waits for the operation that makes it. */
-  readonly isAdmitted?: true;
-  /**
-   * If set, this function runs in place of the method. An internal operation that is no method, such as counting keys,
-   * thereby gets the same tracing and interceptors (shortcuts.ts).
-   */
-  readonly run?: Method;
+  readonly caller: Caller;
+  /** The method's body, which runs after the last interceptor. */
+  readonly run: Method;
 }
 
 export type Dispatch = (call: MethodCall) => unknown;
 /** Returns the call's result, for which it usually passes the call on to `next`. */
 export type Interceptor = (call: MethodCall, next: Dispatch) => unknown;
 export type Method = (...args: unknown[]) => unknown;
-
-/** Returns the methods of a Clerk. They ignore `this`, so a program can pass them anywhere. */
-export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
-  const methods = METHOD_NAMES.map((name) => {
-    const facts = CALLS[name];
-    // The object literal gives the function the method's name, which stack traces then show.
-    const named = { [name]: (...args: unknown[]) => dispatch({ name, facts, args, isInternal }) };
-    return [name, named[name as string]];
-  });
-  return Object.fromEntries(methods) as Clerk;
-}
 
 /**
  * The interceptor that checks the names in a call's options, and that no argument follows them. Later interceptors can

@@ -1,11 +1,14 @@
-// The helpers with which the parts of the clerk send requests through the service client (service/client/client.ts).
-// They send a request, build its options, and turn its result into a value or an error.
+// The helpers with which the parts of the Clerk send a request, build its options, and turn its result into a value or
+// an error. `submit` and `query` pass the request on to service/client/client.ts.
 
 import { type CallOptions, type Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
-import { isRefusal, LOCKS, OpAt } from "../commands.js";
+import { isRefusal, LOCKS, OpAt, QueryKind } from "../commands.js";
 import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
+import { entryOfResult, type Entry } from "../entry.js";
 import { errorOfRefusal, NotTextError } from "../errors.js";
+import { checkKey } from "./arguments.js";
+import type { KvCallOptions } from "./call-options.js";
 import { keyedStepsOf } from "./keyed-steps.js";
 import { refuseQueueWrite } from "./locks/reserved-keys.js";
 import { SelfConflicts } from "./transactions/self-conflicts.js";
@@ -33,6 +36,23 @@ export function query<const Q extends Query>(
   options: InternalCallOptions,
 ): Promise<QueryResultOf<Q>> {
   return client.query(request, options) as Promise<QueryResultOf<Q>>;
+}
+
+/** In a query, this stands for the store's latest revision. */
+const LATEST_REVISION = 0;
+
+export async function readEntry(
+  client: StoreClient,
+  name: string,
+  key: string,
+  options: KvCallOptions | undefined,
+  reads?: Reads,
+): Promise<Entry | null> {
+  checkKey(key);
+  const result = await query(client, [QueryKind.entry, key, LATEST_REVISION], readOptionsOf(name, options, key, reads));
+  const [revision] = result;
+  options?.onRevision?.(revision);
+  return entryOfResult(result);
 }
 
 // ---- The options of a request ---------------------------------------------------------------------------------------

@@ -8,7 +8,8 @@ import {
   BatcherPool,
   type ClientOptions,
 } from "../../service/internal.js";
-import { ClerkFacade, type ClerkOptions } from "./facade.js";
+import type { ClerkCore } from "./core.js";
+import { makeCore, type ClerkOptions } from "./make-clerk.js";
 import { Known } from "./arguments.js";
 import { sizeOf } from "./request-size.js";
 import { ClientStreams } from "./watches/client-streams.js";
@@ -33,7 +34,7 @@ export class Clerks implements AsyncDisposable {
   /** Sends the queries of the watch stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
   readonly #streams: ClientStreams;
-  readonly #openClerks = new Set<ClerkFacade>();
+  readonly #openClerks = new Set<ClerkCore>();
   #closing: Promise<void> | undefined;
   #hasGivenUp = false;
 
@@ -45,7 +46,7 @@ export class Clerks implements AsyncDisposable {
     checkOptions("Clerks", options, Known.clerk);
     this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE, makeRouter };
     this.#batchers = new BatcherPool(this.#options, BATCHERS);
-    this.#streamClient = new Client({ ...this.#options, sizeOf }, this.#batchers);
+    this.#streamClient = new Client({ ...this.#options, sizeOf }, { pool: this.#batchers });
     this.#streams = new ClientStreams(this.#streamClient, options.runtime);
   }
 
@@ -57,11 +58,11 @@ export class Clerks implements AsyncDisposable {
     if (this.#closing !== undefined) throw new ClosedError();
 
     const onClosed = (): void => {
-      this.#openClerks.delete(facade);
+      this.#openClerks.delete(core);
     };
-    const facade: ClerkFacade = new ClerkFacade({ ...this.#options, onClosed }, this.#batchers, this.#streams);
-    this.#openClerks.add(facade);
-    return facade.clerk;
+    const core: ClerkCore = makeCore({ ...this.#options, onClosed }, { pool: this.#batchers, streams: this.#streams });
+    this.#openClerks.add(core);
+    return core.clerk;
   }
 
   /**
@@ -70,12 +71,12 @@ export class Clerks implements AsyncDisposable {
    */
   onRestored(): void {
     this.#batchers.retireSessions();
-    for (const facade of this.#openClerks) facade.plain.onRestored();
+    for (const core of this.#openClerks) core.onRestored();
   }
 
   /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */
   loseLeases(isLost: (key: string) => boolean): void {
-    for (const { plain } of this.#openClerks) plain.onRestored(isLost);
+    for (const core of this.#openClerks) core.onRestored(isLost);
   }
 
   /**
@@ -85,7 +86,7 @@ export class Clerks implements AsyncDisposable {
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions("close", options, CALL_OPTIONS);
     const close = (): Promise<void> => {
-      for (const { plain } of this.#openClerks) plain.closeLeasesAndWatches(options);
+      for (const core of this.#openClerks) core.closeLeasesAndWatches(options);
       return (this.#closing ??= this.#closeAll());
     };
     await closeOrGiveUp(this.#options.runtime.clock, options, { close, giveUp: () => this.#giveUp() });
@@ -99,7 +100,7 @@ export class Clerks implements AsyncDisposable {
 
   #giveUp(): void {
     this.#hasGivenUp = true;
-    for (const { plain } of this.#openClerks) plain.client.giveUp();
+    for (const core of this.#openClerks) core.client.giveUp();
     this.#streamClient.close().catch(ignoreExpected);
     this.#streamClient.giveUp();
   }

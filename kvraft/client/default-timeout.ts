@@ -1,6 +1,6 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Clerk } from "./contract.js";
-import { facadeOf, type ClerkFacade } from "./facade.js";
+import { coreOf, type ClerkCore } from "./core.js";
 
 /**
  * Adds an interceptor to `clerk` that gives a timeout to the program's calls that have none, and returns the same
@@ -8,13 +8,13 @@ import { facadeOf, type ClerkFacade } from "./facade.js";
  */
 export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
   if (timeoutMs === Infinity) return clerk;
-  const facade = facadeOf(clerk) as ClerkFacade;
+  const core = coreOf(clerk) as ClerkCore;
   // This is for waits that do not pass the interceptors, such as `awaitEntry` in shortcuts.ts.
-  facade.defaultTimeoutMs = timeoutMs;
+  core.defaultTimeoutMs = timeoutMs;
 
-  facade.intercept((call, next) => {
+  core.intercept((call, next) => {
     const { optionsAt, waits } = call.facts;
-    if (call.isInternal || waits || optionsAt === null) return next(call);
+    if (call.caller === "internal" || waits || optionsAt === null) return next(call);
 
     const options = (call.args[optionsAt] ?? {}) as CallOptions;
     if (options.timeoutMs === undefined) {

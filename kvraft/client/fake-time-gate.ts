@@ -9,7 +9,7 @@ import { copyIfBytes } from "./values.js";
 export function fakeTimeGate(fake: FakeTime): Interceptor {
   const gate = new Gate(fake);
   return (call, dispatch) => {
-    if (call.isInternal) return dispatch(call);
+    if (call.caller === "internal") return dispatch(call);
 
     const { facts } = call;
     if (facts.returns === "job") gate.wrapJobToCountRuns(call.args);

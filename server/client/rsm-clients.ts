@@ -3,7 +3,7 @@
 
 import { KV_SERVICE } from "../../kvraft/internal.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
-import { checkOptions, getOrMake, Internal, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
+import { checkOptions, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import { Client, ClosedError, type ChangingServers, type ClientOptions, type Waiting } from "../../service/internal.js";
 import { checkGroupName, nameCheck } from "../config/settings.js";
 import { GROUP_SERVICE } from "../group/group.js";
@@ -76,7 +76,7 @@ export class RsmClients {
   #create(group: string, gate: Gate): RsmClient {
     const { runtime, timeoutMs, onWaiting, serversOf } = this.#options;
     const stopFollowing = new AbortController();
-    const client: RsmClient = new Client({
+    const options = {
       name: GROUP_SERVICE,
       servers: withRemedies(serversOf(group, stopFollowing.signal), group),
       runtime,
@@ -86,8 +86,8 @@ export class RsmClients {
         stopFollowing.abort();
         this.#forget(client, group, gate);
       },
-      [Internal.defaultTimeoutMs]: timeoutMs,
-    });
+    };
+    const client: RsmClient = new Client(options, { defaultTimeoutMs: timeoutMs });
 
     this.#open.add(client);
     getOrMake(this.#newest, group, () => new Map()).set(gate, client);

@@ -1,7 +1,7 @@
 // The clients with which a node calls its own cluster: for the program that embeds it, for etcd's API, and for its own
 // writes to the system group. Each client is created at its first use, and closed with the node.
 
-import { ClerkFacade, KV_SERVICE, type Clerk } from "../../kvraft/internal.js";
+import { KV_SERVICE, makeCore, type Clerk, type ClerkCore } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import {
@@ -55,12 +55,12 @@ export class OwnClients {
       }
 
       // The router serves a sharded store. If a shard group is restored from a backup, the clerk must give up its locks
-      // and leases there. That happens only later, when `facade` exists.
-      const onRestored = (wasInGroup: (key: string) => boolean): void => facade.plain.onRestored(wasInGroup);
+      // and leases there. That happens only later, when `core` exists.
+      const onRestored = (wasInGroup: (key: string) => boolean): void => core.onRestored(wasInGroup);
       const makeRouter = (): CallRouter => this.routesOf(group).router(onRestored);
       const clerkOptions = { name: KV_SERVICE, servers: this.#serversUnlessClosing(group), makeRouter };
-      const facade: ClerkFacade = new ClerkFacade({ ...this.#commonOptions(group), ...clerkOptions });
-      return facade.clerk;
+      const core: ClerkCore = makeCore({ ...this.#commonOptions(group), ...clerkOptions });
+      return core.clerk;
     });
   }
 

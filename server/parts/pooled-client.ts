@@ -49,10 +49,10 @@ export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResul
     const options = { ...common, name: KV_SERVICE, servers, gate: VERSION_GATE, sizeOf };
     const slowWriteBatchers = (): number => (this.#clock.now() < this.#heavyUntil ? BATCHERS : SLOW_WRITE_BATCHERS);
     const pool = new BatcherPool(options, BATCHERS, slowWriteBatchers);
-    super(options, pool);
+    super(options, { pool });
     this.#clock = common.runtime.clock;
     this.#pool = pool;
-    this.#make = () => new Client(options, pool);
+    this.#make = () => new Client(options, { pool });
     this.#large = Array.from({ length: LARGE_CLIENTS }, this.#make);
   }
 

@@ -4,12 +4,13 @@
 // the participant's settings, and a `Link` is its connection to the owner (link.ts).
 
 import {
-  ClerkFacade,
+  makeCore,
   KV_SERVICE,
   StoppedError,
   StoreFullError,
   type Clerk,
   type Query,
+  type Waiting,
 } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { backgroundRuntime, emitWarning, getOrMake, Internal, ProcessRef, processWide } from "../../runtime/index.js";
@@ -182,18 +183,19 @@ function handleOf(
   const { runtime } = participant.sharing;
   const refOfCalls = runtime[Internal.processRef] as ProcessRef;
   const state = { name: "the store", isClosed: false };
-  const facade = new ClerkFacade({
+  const options = {
     name: KV_SERVICE,
     servers: [untilClosed(participant.endOf("store"), state)],
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
     splitQueriesAt: MAX_DIRECT_GETS,
-    onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
-    [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
-  });
+    onWaiting: ({ reason }: Waiting) =>
+      warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
+  };
+  const core = makeCore(options, { readLocally: (query: Query) => participant.link?.readLocally?.(query) });
 
   let ownerAtClose: string | undefined;
-  stopAfterClosing(facade, runtime.clock, (limits) => {
+  stopAfterClosing(core, runtime.clock, (limits) => {
     ownerAtClose = participant.ownerName;
     state.isClosed = true;
     return leave(limits);
@@ -213,7 +215,7 @@ function handleOf(
   };
 
   // This wraps every method of the clerk.
-  facade.intercept((call, next) => {
+  core.intercept((call, next) => {
     let result = next(call) as Promise<unknown>;
     const returnsPromise = call.facts.returns === undefined;
     if (returnsPromise && !READS.has(call.name)) result = result.catch(onCallError);
@@ -225,7 +227,7 @@ function handleOf(
   });
 
   const node = untilClosed(participant.endOf("node"), state);
-  return { clerk: facade.clerk, node, backup: backupThrough(node, runtime, state) };
+  return { clerk: core.clerk, node, backup: backupThrough(node, runtime, state) };
 }
 
 /** Returns a handle's `backup`, which treats the owner's node as a cluster of one. */

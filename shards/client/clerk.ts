@@ -2,7 +2,7 @@
 // which looks up their group in the shard map. A key's folder decides its shard.
 
 import type { CallRouter } from "../../service/internal.js";
-import { ClerkFacade, KV_SERVICE, type Clerk } from "../../kvraft/internal.js";
+import { KV_SERVICE, makeCore, type Clerk } from "../../kvraft/internal.js";
 import { ShardMap } from "../map.js";
 import { checkShardOptions, type GroupEnds, type ShardOptions } from "../options.js";
 import { MAP_EPOCH } from "../protocol.js";
@@ -21,8 +21,7 @@ export function makeRouter(
 }
 
 function routedClerk({ runtime, maxBytes }: ClerkSettings, router: () => CallRouter): Clerk {
-  return new ClerkFacade({ name: KV_SERVICE, servers: [], runtime, ...(maxBytes && { maxBytes }), makeRouter: router })
-    .clerk;
+  return makeCore({ name: KV_SERVICE, servers: [], runtime, ...(maxBytes && { maxBytes }), makeRouter: router }).clerk;
 }
 
 /**

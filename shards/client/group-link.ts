@@ -54,7 +54,7 @@ export class GroupLink {
 
   /** Creates a client whose commands keep their order. It needs no closing. */
   newClient(): GroupClient {
-    return new Client(this.#clientOptions, this.pool);
+    return new Client(this.#clientOptions, { pool: this.pool });
   }
 
   /**

@@ -35,8 +35,8 @@ function overLink(bytesPerMs, options, tell) {
     }
     const settings = { name: "Echo", servers: [{ call }], runtime, ...options };
     const pool = new BatcherPool(settings, 4);
-    const client = new Client(settings, pool);
-    const neighbour = new Client(settings, pool);
+    const client = new Client(settings, { pool });
+    const neighbour = new Client(settings, { pool });
     // This client has a pool of its own, like one in another process.
     const stranger = new Client({ ...settings, servers: cluster.clientEnds() });
     for (let i = 0; i < 5; i++) await client.submit([""]);

@@ -235,7 +235,7 @@ describe("a client", () => {
           return (args as string[][])[0]?.[0] === "urgent" ? Promise.resolve([Status.ok, 0, [1]] as R) : never();
         };
         const options = { name: "Busy", servers: [{ call }], runtime, sizeOf: () => 32 };
-        const client = new Client<never, never, string>(options, new BatcherPool(options, 8));
+        const client = new Client<never, never, string>(options, { pool: new BatcherPool(options, 8) });
         for (let i = 0; i < 100_000; i++) void client.query("read");
         await runtime.clock.sleep(1);
         expect(requests).toBe(MAX_BATCHERS);

@@ -7,7 +7,7 @@ import * as session from "../../adapters/express-session.js";
 import * as keyv from "../../adapters/keyv.js";
 import * as unstorage from "../../adapters/unstorage.js";
 import * as main from "../../index.js";
-import { facadeOf, withDefaultTimeout, type Clerk } from "../../kvraft/internal.js";
+import { coreOf, withDefaultTimeout, type Clerk } from "../../kvraft/internal.js";
 import { checkOptions, checkSettingNames, Internal, poll, type Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
 import { CLIENT_OPTIONS, withConfigErrors } from "../../server/internal.js";
@@ -62,7 +62,7 @@ export function kvraftView(id: string, endpoint: Endpoint, access: StoreAccess):
       const store = await server.openStore(typeof options === "object" ? { ...options, runtime } : options);
       // As a real store or client does, this one keeps its process from exiting until it is closed.
       endpoint.keepAlive(store, true);
-      facadeOf(store)?.intercept((call, next) =>
+      coreOf(store)?.intercept((call, next) =>
         call.facts.closes ? (next(call) as Promise<void>).finally(() => endpoint.keepAlive(store, false)) : next(call),
       );
       return store;

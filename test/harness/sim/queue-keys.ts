@@ -1,9 +1,9 @@
-import { facadeOf } from "../../../kvraft/client/facade.js";
+import { coreOf } from "../../../kvraft/client/core.js";
 import { OpKind } from "../../../kvraft/commands.js";
 import type { Clerk } from "../../../kvraft/index.js";
 
 /** Puts keys into wait queues, in one revision. The Clerk refuses that, but a client of etcd's API can do it. */
 export async function putQueueKeys(clerk: Clerk, keys: readonly string[]): Promise<void> {
   const puts = keys.map((key) => [OpKind.put, key, ""] as const);
-  await facadeOf(clerk)!.plain.client.submit([OpKind.transaction, [], puts, []]);
+  await coreOf(clerk)!.client.submit([OpKind.transaction, [], puts, []]);
 }

@@ -4,7 +4,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { CALLS } from "../../../kvraft/client/call-table.js";
-import { PlainClerk } from "../../../kvraft/client/clerk.js";
+import { spyOnBody } from "../../harness/clerk-spy.js";
 import { CALL_SAMPLES, sampleArguments, type CallSample } from "../../harness/samples.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
@@ -66,7 +66,7 @@ onEveryClerk("a method works wherever it is passed, with its default timeout", a
     expect(kv[name].name).toBe(name);
     for (const [way, call] of Object.entries(ways)) {
       const result = await resultOf(name, kv, () => {
-        using spy = vi.spyOn(PlainClerk.prototype, name);
+        using spy = spyOnBody(name);
         const returned = call(name, argumentsOf(name, sample));
         expect(spy.mock.calls[0][optionsAt]?.timeoutMs, `${name}, ${way}`).toBe(waits ? undefined : defaultTimeoutMs);
         return returned;

@@ -101,7 +101,7 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "transaction-requeues-forever",
     bug: "a transaction joins its wait queue again each time that a slow commit costs it the lease",
-    edits: [["kvraft/client/clerk.ts", '"untilLeaseIsLost")', '"untilHeld")']],
+    edits: [["kvraft/client/core.ts", '"untilLeaseIsLost")', '"untilHeld")']],
     scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {

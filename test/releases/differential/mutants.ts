@@ -34,8 +34,8 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
   "a transaction misses the creation of a key that it has read": mutant(TOURS, RECORDED_READ, "(row !== null && $&)"),
   "a default timeout limits the wait for a lock": mutant(
     IMPATIENT_TOURS,
-    "call.isInternal || waits ||",
-    "call.isInternal || (waits && call.facts.returns) ||",
+    'call.caller === "internal" || waits ||',
+    'call.caller === "internal" || (waits && call.facts.returns) ||',
   ),
   "a default timeout replaces a call's options": mutant(
     REAL_TOURS,

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { facadeOf } from "../../../kvraft/client/facade.js";
+import { coreOf } from "../../../kvraft/client/core.js";
 import { withDefaultTimeout } from "../../../kvraft/internal.js";
 import { countKeys, openStore } from "../../../server/index.js";
 import { scratch } from "../../harness/process/nodes.js";
@@ -33,7 +33,7 @@ test("a count fetches one key with one request, for the owner of a shared store 
   await using guest = await openStore(options);
   await Promise.all(KEYS.map((key) => owner.put(key, "")));
   for (const kv of [owner, guest]) {
-    const query = vi.spyOn(facadeOf(kv).plain.client, "query");
+    const query = vi.spyOn(coreOf(kv).client, "query");
     expect(await countKeys(kv, "")).toBe(KEYS.length);
     expect(query.mock.settledResults.map(({ value: [, rows] }) => rows.length)).toEqual([1]);
   }

@@ -2,9 +2,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 
-import { PlainClerk } from "../../../kvraft/client/clerk.js";
+import { spyOnBody } from "../../harness/clerk-spy.js";
 import { keyFromBytes } from "../../../kvraft/index.js";
 import { recordsOf } from "../../../tools/cli/export/records.js";
 import { resumingScan } from "../../../tools/cli/survey/reading.js";
@@ -129,7 +129,7 @@ test.each([
 test("an export reads no key alone whose TTL the list has told", async () => {
   const { run, clerk } = await startStore();
   await Promise.all(["a", "b"].map((key) => clerk.put(key, "", { ttlMs: 600_000 })));
-  using entry = vi.spyOn(PlainClerk.prototype, "entry");
+  using entry = spyOnBody("entry");
   expect((await run(["export"])).out.match(/expiresAt/g)).toHaveLength(2);
   expect(entry).not.toHaveBeenCalled();
 });
@@ -137,12 +137,12 @@ test("an export reads no key alone whose TTL the list has told", async () => {
 test("a repeated import tries to write only its first batch, and the keys that are missing", async () => {
   const { run, clerk } = await startStore();
   const input = Array.from({ length: 2100 }, (_, i) => JSON.stringify({ key: `${i}`, value: "" })).join("\n");
-  using entry = vi.spyOn(PlainClerk.prototype, "entry");
+  using entry = spyOnBody("entry");
   await run(["import"], input);
   expect(entry).not.toHaveBeenCalled();
 
   await clerk.delete("2099");
-  using putIf = vi.spyOn(PlainClerk.prototype, "putIf");
+  using putIf = spyOnBody("putIf");
   expect((await run(["import"], input)).out).toBe("imported 1 key; 2099 already there\n");
   expect(putIf).toHaveBeenCalledTimes(2000 + 1);
 });

@@ -8,7 +8,8 @@ import { text } from "node:stream/consumers";
 
 import { expect, test, vi } from "vitest";
 
-import { PlainClerk } from "../../../kvraft/client/clerk.js";
+import type { Clerk } from "../../../kvraft/index.js";
+import { spyOnBody } from "../../harness/clerk-spy.js";
 import { KvStore } from "../../../kvraft/internal.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
@@ -36,9 +37,8 @@ const accountsIn = (text: string) =>
 
 /** Runs `act` once the command in this process has scanned the key "a/ada". */
 function afterFirstAccount(act: () => Promise<unknown>) {
-  const { scan } = PlainClerk.prototype;
-  return vi.spyOn(PlainClerk.prototype, "scan").mockImplementation(async function* (prefix, options) {
-    for await (const entry of scan.call(this, prefix, options)) {
+  return spyOnBody("scan", async function* (scan, prefix, options) {
+    for await (const entry of scan(prefix, options) as ReturnType<Clerk["scan"]>) {
       yield entry;
       if (entry.key === "a/ada" && !options.keysOnly) await act();
     }

@@ -3,8 +3,8 @@
 
 import {
   CompactedError,
-  facadeOf,
-  type ClerkFacade,
+  coreOf,
+  type ClerkCore,
   RecalledError,
   Surveyor,
   type Entry,
@@ -16,7 +16,7 @@ import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 
 export function surveyorOf({ client, limits }: StoreContext): Surveyor {
-  return new Surveyor((facadeOf(client.clerk) as ClerkFacade).plain.client, limits);
+  return new Surveyor((coreOf(client.clerk) as ClerkCore).client, limits);
 }
 
 /** Returns the disjoint parts of the `wanted` prefixes that the caller may read, and warns if that is not all. */
