@@ -112,7 +112,7 @@ export class PrefixedKeys {
       const core = unwrappedCoreOf(clerk);
       // A wrapped Clerk cannot be kept open, and for a closing one it is too late. `work` then makes ordinary calls,
       // which a closing Clerk refuses with its usual error.
-      if (core === undefined || core.client.isClosing) return work(this);
+      if (core === undefined || core.client.pending.isClosing) return work(this);
       return core.keepOpen((openClerk) => work(this.#copyOn(openClerk, clerk)));
     });
   }

@@ -1,5 +1,6 @@
 // One RPC on the simulated network of MIT's labs (network.ts): its random delays, and the loss of its request or reply.
-// An `End` is a caller's endpoint, and starts a `LabCall` for each call that can reach a server.
+// An `End` is a caller's endpoint, and starts a `LabCall` for each call that can reach a server. A request that arrives
+// goes through serve.ts to its handler, which is in service/server/handlers.ts for a Clerk's.
 
 import { decode, Internal, type Clock, type Random } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";

@@ -100,9 +100,9 @@ export class Clerks implements AsyncDisposable {
 
   #giveUp(): void {
     this.#hasGivenUp = true;
-    for (const core of this.#openClerks) core.client.giveUp();
+    for (const core of this.#openClerks) core.client.pending.giveUp();
     this.#streamClient.close().catch(ignoreExpected);
-    this.#streamClient.giveUp();
+    this.#streamClient.pending.giveUp();
   }
 
   /** Calls `close()`, but waits at most one second. The servers eventually evict a session that was not ended. */

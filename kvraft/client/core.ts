@@ -184,7 +184,7 @@ export class ClerkCore {
   keepOpen<T>(work: (clerk: Clerk) => Promise<T>): Promise<T> {
     this.#keptOpenClerk ??= this.#newClerk(this, "keptOpen");
     const result = work(this.#keptOpenClerk);
-    this.client.keepOpen(result);
+    this.client.pending.keepOpen(result);
     return result;
   }
 
@@ -192,7 +192,7 @@ export class ClerkCore {
    * A closing client refuses calls itself, unless it is draining. It cannot tell then which calls are the program's.
    */
   #isRefused({ caller, facts }: MethodCall): boolean {
-    if (!this.client.isDraining || caller !== "program") return false;
+    if (!this.client.pending.isDraining || caller !== "program") return false;
     // A watch or a job notices by itself that the Clerk is closing.
     return !facts.closes && !isWatchOrJob(facts);
   }

@@ -59,12 +59,12 @@ export class RsmClients {
     if (this.#isClosing) throw new ClosedError();
 
     const existing = this.#newest.get(group)?.get(gate);
-    return existing === undefined || existing.isClosing ? this.#create(group, gate) : existing;
+    return existing === undefined || existing.pending.isClosing ? this.#create(group, gate) : existing;
   }
 
   /** Handles a cluster that was restored from a backup, and therefore has none of the clients' sessions. */
   onRestored(): void {
-    for (const client of this.#open) client.retireSessions();
+    for (const client of this.#open) client.pool.retireSessions();
   }
 
   /** Closes all clients, and waits at most one second for their pending calls. */

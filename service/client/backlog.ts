@@ -2,9 +2,9 @@
 // Several clients may share a batcher. A call's `owner` is its client, and its `carrier` is the batcher that sends it.
 
 import { Queue, valuesIn } from "../../runtime/index.js";
-import type { BatcherOptions } from "./batcher-options.js";
-import { bytesOf, type Call, type CallQueue } from "./call.js";
-import { LARGE_BYTES, SHARED_BYTES } from "./request.js";
+import type { BatcherOptions, BatcherView } from "./batcher-options.js";
+import { bytesOf, type Call } from "./call.js";
+import { LARGE_BYTES, SHARED_BYTES, type Request } from "./request.js";
 import { BASE_REQUEST_BYTES } from "./send-window.js";
 import { MAX_COMMANDS } from "../entries.js";
 
@@ -16,17 +16,20 @@ const MAX_VALUES = 65_000;
 
 /** The calls that are not part of a request yet, oldest first. */
 export class Backlog {
+  readonly #batcher: BatcherView;
+  readonly #options: BatcherOptions;
   readonly #calls = new Queue<Call>();
   #bytes = 0;
   /** Whether commands of several clients overflow one request, so that some should move to other batchers. */
   #needsRebalancing = false;
 
-  get length(): number {
-    return this.#calls.length;
+  constructor(batcher: BatcherView, options: BatcherOptions) {
+    this.#batcher = batcher;
+    this.#options = options;
   }
 
-  get bytes(): number {
-    return this.#bytes;
+  get length(): number {
+    return this.#calls.length;
   }
 
   get first(): Call | undefined {
@@ -42,6 +45,20 @@ export class Backlog {
     return this.#bytes >= SHARED_BYTES;
   }
 
+  /** Whether the next request is as large as it can get, so that there is no point in waiting for more calls. */
+  get hasFullRequest(): boolean {
+    return this.#bytes >= this.#maxRequestBytes || this.length >= MAX_COMMANDS;
+  }
+
+  /**
+   * The size limit of the next request. For commands it grows with the speed of the link (send-window.ts). For queries
+   * it is fixed, because a query is small and the size of its result is unknown.
+   */
+  get #maxRequestBytes(): number {
+    const { maxBytes, window } = this.#options;
+    return Math.min(maxBytes, this.#batcher.kind === "command" ? window.requestBytes : BASE_REQUEST_BYTES);
+  }
+
   push(call: Call): void {
     if (this.isFull && call.isCommand && call.owner !== this.first?.owner) this.#needsRebalancing = true;
     this.#calls.push(call);
@@ -53,25 +70,25 @@ export class Backlog {
     this.#bytes = 0;
   }
 
-  /** If the backlog is crowded, lets `spread` move calls to other batchers. Keeps the calls that stay in `batcher`. */
-  rebalance(batcher: CallQueue, spread: BatcherOptions["spread"]): void {
+  /** If the backlog is crowded, lets `spread` move calls to other batchers. */
+  #rebalance(): void {
     if (!this.#needsRebalancing) return;
     this.#needsRebalancing = false;
 
     // `spread` adds each call that it moves to its new batcher, and updates the call's `carrier`.
     const queued = [...this.#calls];
-    spread(queued);
+    this.#options.spread(queued);
 
     this.#calls.clear();
-    for (const call of queued) if (call.carrier === batcher) this.#calls.push(call);
+    for (const call of queued) if (call.carrier === this.#batcher) this.#calls.push(call);
     this.#bytes = bytesOf([...this.#calls]);
   }
 
-  /**
-   * Removes the calls of the next request, up to the first call that `mustWait`. The request has at most `maxBytes`,
-   * unless it consists of a single call.
-   */
-  take(maxBytes: number, mustWait?: (call: Call) => boolean): Call[] {
+  /** Removes the calls of the next request, up to the first call that `mustWait`. A single call may have any size. */
+  takeRequest(mustWait?: (call: Call) => boolean): Request {
+    this.#rebalance();
+
+    const maxBytes = this.#maxRequestBytes;
     const calls: Call[] = [];
     const firstOwner = this.first?.owner;
     let isShared = false;
@@ -109,7 +126,8 @@ export class Backlog {
     this.#bytes -= bytes;
 
     // Cancelled calls are not sent and get no sequence number.
-    return calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls;
+    const pending = calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls;
+    return { calls: pending, firstSeq: 0 };
   }
 }
 

@@ -15,15 +15,9 @@ export class OrderBarrier {
     return this.#calls.length === 0;
   }
 
-  /** Makes later calls wait for a `goesFirst` query. */
-  addBlocker(query: Call): void {
-    this.#calls.push(query);
-  }
-
-  /**
-   * Returns whether a call may be sent now. If it must wait for an earlier query, `takeUnblocked` returns it later.
-   */
+  /** Returns whether a new call may go on. If it must wait for a blocker, `takeUnblocked` returns it later. */
   enter(call: Call): boolean {
+    if (call.options.goesFirst === true) this.#calls.push(call);
     if (this.#calls.length === 0) return true;
 
     // A query without a key needs no ordering. A lease's keep-alive is such a query, and must never wait.

@@ -1,6 +1,5 @@
-// Go-back-N pipelining of one client session's write requests, for links with a long round trip. command-batcher.ts
-// uses it. Any transmission that the pipeline makes is called an *early copy*, because most precede their request's
-// turn.
+// Go-back-N pipelining of one client session's write requests, for links with a long round trip.
+// Any transmission that the pipeline makes is called an *early copy*, because most precede their request's turn.
 //
 // The batcher still handles one request at a time, the head, with all its timeouts and retries. The pipeline only sends
 // the later requests early, so that their replies are there when each becomes the head. The leader keeps their order
@@ -12,57 +11,91 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";
 import { OkReplyAt, Status, type Reply } from "../messages.js";
-import type { BatcherOptions } from "./batcher-options.js";
-import type { Request } from "./request.js";
+import type { Backlog } from "./backlog.js";
+import { whenTickEnds, type BatcherOptions } from "./batcher-options.js";
+import { hasEnded, type Request } from "./request.js";
 import { bytesOf, markAsSent, slotsOf, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { BASE_REQUEST_BYTES } from "./send-window.js";
+import type { Session } from "./session.js";
+import type { VersionCheck } from "./version-check.js";
 
 /**
  * This many requests may follow the head at once, however small they are. After that, a request that is not full must
  * wait for a round trip divided by this number, so that it collects more calls.
  */
 const SMALL_REQUESTS = 16;
+/**
+ * Pipelining helps only if a client's commands *overlap*, which means that it makes one while the previous one is
+ * pending. It also has a cost: the leader cannot put a pipelined request into one log entry with the requests of other
+ * sessions. So the batcher stops pipelining after this many requests without an overlap.
+ */
+const PIPELINED_REQUESTS = 16;
 
 export class Pipeline {
-  /** The session's id and token, or null if its leader takes no pipelined requests. */
-  #session: readonly [id: number, token: string] | null = null;
+  readonly #backlog: Backlog;
+  readonly #session: Session;
+  readonly #versions: VersionCheck;
   readonly #options: BatcherOptions;
   /** The numbered requests behind the head, oldest first. Those that have an early copy come first. */
   #later: Request[] = [];
   /** The head, while the batcher waits for its early copy. Later requests are sent only then. */
   #head: Request | undefined;
+  /** The current request, until its commands have been sent for the first time. Only that attempt is pipelined. */
+  #unsent: Request | undefined;
   #lastSentAt = 0;
+  /** The command that got the highest sequence number. */
+  #lastNumbered: Call | undefined;
+  #requestsSinceOverlap = Infinity;
+  #isFillScheduled = false;
 
-  constructor(options: BatcherOptions) {
+  constructor(backlog: Backlog, session: Session, versions: VersionCheck, options: BatcherOptions) {
+    this.#backlog = backlog;
+    this.#session = session;
+    this.#versions = versions;
     this.#options = options;
   }
 
-  /** The number of requests behind the head. */
-  get length(): number {
-    return this.#later.length;
+  get hasLaterRequests(): boolean {
+    return this.#later.length > 0;
   }
 
-  get isEnabled(): boolean {
-    return this.#session !== null;
+  /** If the head is pipelined, a new command need not wait for its reply. */
+  onQueued(command: Call): void {
+    this.#options.window.onCommand(command.owner);
+    this.#noteOverlap(command);
+
+    if (this.#isFillScheduled || this.#head === undefined) return;
+    this.#isFillScheduled = true;
+    whenTickEnds(this.#options, this.fill);
   }
 
-  /** Whether the batcher is waiting for the reply to a pipelined head, so that later requests may be sent. */
-  get isAwaitingHead(): boolean {
-    return this.#head !== undefined && this.isEnabled;
+  onNumbered({ calls }: Request): void {
+    this.#lastNumbered = calls.at(-1);
+    this.#requestsSinceOverlap++;
+    this.#noteOverlap(this.#backlog.first);
   }
 
-  /** Turns pipelining on for a session whose leader has offered it. */
-  enable(session: number, token: string): void {
-    this.#session = [session, token];
+  /** Records an overlap if the client of the command `next` is still waiting for the last numbered command. */
+  #noteOverlap(next: Call | undefined): void {
+    const last = this.#lastNumbered;
+    if (last?.isOver === false && last.owner === next?.owner) this.#requestsSinceOverlap = 0;
   }
 
-  disable(): void {
-    this.#session = null;
+  get #paysToPipeline(): boolean {
+    return this.#requestsSinceOverlap < PIPELINED_REQUESTS && this.#options.window.isLinkLong;
+  }
+
+  /** Returns the batcher's next request. Those that were sent early come before the backlog. */
+  nextRequest(): Request {
+    const { clock, window } = this.#options;
+    window.beginRequest(clock.now());
+    this.#unsent = this.#shift() ?? this.#backlog.takeRequest();
+    return this.#unsent;
   }
 
   /** Removes the oldest request behind the head, and frees its room in the send window. */
-  shift(): Request | undefined {
+  #shift(): Request | undefined {
     const request = this.#later.shift();
     if (request?.early !== undefined) this.#options.window.release(request.early.bytes);
     return request;
@@ -71,8 +104,15 @@ export class Pipeline {
   /**
    * Makes a request the head, and returns its early copy. Sends that copy now, unless it has already gone to the
    * presumed leader. Then sends the later requests that have no early copy, as far as the send window allows.
+   *
+   * Returns undefined, and sends nothing, if the request is not to be pipelined.
    */
-  beginHead(head: Request): EarlyCopy {
+  beginHead(head: Request): EarlyCopy | undefined {
+    const isFirstSend = head === this.#unsent;
+    this.#unsent = undefined;
+    const isUnderWay = head.early !== undefined || this.hasLaterRequests;
+    if (!isFirstSend || !this.#session.mayPipeline || !(isUnderWay || this.#paysToPipeline)) return undefined;
+
     this.#head = head;
     if (!this.#hasGoneToLeader(head)) {
       this.#goBack();
@@ -84,7 +124,7 @@ export class Pipeline {
       if (!this.#options.window.hasRoom(bytesOf(request.calls))) break;
       this.#sendLater(request);
     }
-    return head.early as EarlyCopy;
+    return head.early;
   }
 
   /** Ends the wait for the head's early copy. `reply` is null if there is none. */
@@ -98,11 +138,30 @@ export class Pipeline {
     if (!hasResults(reply) && reply?.[0] !== Status.denied) this.#goBack();
   }
 
-  /** Whether a request that begins with `call` may be sent now. `isFull` means that waiting would not enlarge it. */
-  hasRoom(call: Call, isFull: boolean): boolean {
+  /** Sends queued commands behind the head. Those that need a version check or a new session wait. */
+  readonly fill = (): void => {
+    this.#isFillScheduled = false;
+    if (this.#session.shouldLeave || this.#session.mayHaveExpired || !this.#paysToPipeline) return;
+
+    const { isTooNew } = this.#versions;
+    for (let next = this.#backlog.first; next !== undefined; next = this.#backlog.first) {
+      if (!this.#hasRoom(next) || isTooNew(next)) return;
+      const request = this.#backlog.takeRequest(isTooNew);
+      if (hasEnded(request)) continue;
+
+      this.#session.markUsed();
+      this.#session.assignNumbers(request);
+      this.onNumbered(request);
+      this.#later.push(request);
+      this.#sendLater(request);
+    }
+  };
+
+  /** Whether a request that begins with `call` may be sent now. */
+  #hasRoom(call: Call): boolean {
     const { clock, window } = this.#options;
     const head = this.#head;
-    if (head === undefined || !this.isEnabled || !window.hasRoom(call.bytes)) return false;
+    if (head === undefined || !window.hasRoom(call.bytes)) return false;
 
     // The previous request must have gone to the same server, or that server would see a gap.
     const last = this.#later.at(-1) ?? head;
@@ -111,14 +170,8 @@ export class Pipeline {
     const commandsInFlight = last.firstSeq + last.calls.length - head.firstSeq;
     if (commandsInFlight > MAX_PIPELINED_COMMANDS) return false;
 
-    if (isFull || this.#later.length < SMALL_REQUESTS) return true;
+    if (this.#backlog.hasFullRequest || this.#later.length < SMALL_REQUESTS) return true;
     return clock.now() - this.#lastSentAt >= window.rttMs / SMALL_REQUESTS;
-  }
-
-  /** Sends a request behind all others. `hasRoom` must have allowed it. */
-  push(request: Request): void {
-    this.#later.push(request);
-    this.#sendLater(request);
   }
 
   /** Forgets the later requests, and returns their calls in order. */
@@ -153,8 +206,7 @@ export class Pipeline {
 
     const isResend = calls.some((call) => call.wasSent);
     markAsSent(calls);
-    // The arguments are those of an ordinary request (session id, token, first number, commands), and `oldestSeq`.
-    const args = [...(this.#session ?? []), firstSeq, slotsOf(calls), oldestSeq];
+    const args = [this.#session.id, this.#session.token, firstSeq, slotsOf(calls), oldestSeq];
     // An endpoint that throws must fail only this request.
     const reply = new Promise<Reply | null>((resolve) => resolve(this.#leaderEnd.call(methods.request, args)));
     const early = { end: this.#leaderEnd, bytes: bytesOf(calls), sentAt, isCopy: isResend, reply };
@@ -185,9 +237,9 @@ export class Pipeline {
     if (this.#later[0]?.early === undefined) return;
     window.onLoss();
 
-    // `shift` also returns each copy's room to the send window.
+    // `#shift` also returns each copy's room to the send window.
     const merged: Request[] = [];
-    for (let request = this.shift(); request !== undefined; request = this.shift()) {
+    for (let request = this.#shift(); request !== undefined; request = this.#shift()) {
       request.early = undefined;
       const last = merged.at(-1);
       const calls = [...(last?.calls ?? []), ...request.calls];

@@ -3,7 +3,7 @@
 // If round trips are short, a session does not pipeline, and has only one request in flight. To use a fast link, that
 // request grows instead. It does not grow while several clients write, because the others would wait behind it. This
 // class notices the other clients that share its `BatcherPool`. If clients elsewhere write, the leader says so in a
-// reply, and command-batcher.ts calls `reset`.
+// reply, and command-sender.ts calls `reset`.
 
 /** A request of commands may always have this size. On a fast link it grows up to the maximum. */
 export const BASE_REQUEST_BYTES = 64 << 10;

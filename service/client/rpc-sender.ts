@@ -4,44 +4,29 @@
 // outlive its attempt, so a successful reply is accepted from any copy of the same request. For example, if a slow link
 // takes 1.5 s, the first attempt times out after 1 s, and the reply to its copy finishes the second attempt.
 //
-// The RPC travels through labrpc/network.ts or TCP, and arrives in service/server/handlers.ts. A reply is an array
+// The RPC travels through labrpc/call.ts or TCP, and arrives in service/server/handlers.ts. A reply is an array
 // whose first element is its status.
 
 import { Internal, MIN_BYTES_PER_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { slowLinkOf, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { ATTEMPT_TIMEOUT_MS, AttemptTimeout } from "./attempt-timeout.js";
-import type { BatcherOptions } from "./batcher-options.js";
-import type { Call } from "./call.js";
+import type { BatcherOptions, BatcherView } from "./batcher-options.js";
 import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
 import type { RequestKind } from "./last-replies.js";
 import { StateMachineError } from "../errors.js";
 import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
 
-/** The members of a batcher that its sender uses. */
-interface SendingBatcher {
-  readonly requestKind: RequestKind;
-  readonly hasRequest: boolean;
-  takeAll(): Call[];
-}
-
 export class RpcSender implements CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
-  /** The index of the endpoint that got the last attempt. */
-  lastTarget = 0;
-  /** The id of the leader that the reply to the last attempt has named, or null. */
-  leaderHint: number | null = null;
-  /** Whether the last attempt got no reply, although its server is alive, and a thin link may be the reason. */
-  wasOnlySlow = false;
-
-  readonly #batcher: SendingBatcher;
+  readonly #batcher: BatcherView;
+  readonly #requestKind: RequestKind;
   readonly #options: BatcherOptions;
   readonly #timeout: AttemptTimeout;
   #timer: TimerHandle | undefined;
   /** The size of the current request, or 0 if there is none. */
   #requestBytes = 0;
-  #isUrgent = false;
   /** The copy of the current attempt, or null between attempts. */
   #inFlight: Copy | null = null;
   /** A successful reply that arrived after its attempt had ended. The next attempt uses it if it has the same key. */
@@ -49,12 +34,22 @@ export class RpcSender implements CopySender {
   /** The ids of the servers whose state machine has stopped. Each maps to true, as a vote for `voteResult`. */
   readonly #stoppedServers = new Map<number, boolean>();
 
-  constructor(batcher: SendingBatcher, options: BatcherOptions, isLongPoll: boolean) {
+  /** The index of the endpoint that got the last attempt. */
+  #lastTarget = 0;
+  /** The id of the leader that the reply to the last attempt has named, or null. */
+  #leaderHint: number | null = null;
+  /** Whether the last attempt got no reply, although its server is alive, and a thin link may be the reason. */
+  #wasOnlySlow = false;
+  /** Counts this round's failed attempts at a server that another batcher had already left. */
+  #failuresAfterSwitch = 0;
+
+  constructor(batcher: BatcherView, options: BatcherOptions) {
     this.clock = options.clock;
-    this.isLongPoll = isLongPoll;
+    this.isLongPoll = batcher.kind === "longPoll";
+    this.#requestKind = batcher.kind === "command" ? "command" : "query";
     this.#batcher = batcher;
     this.#options = options;
-    this.#timeout = new AttemptTimeout(isLongPoll);
+    this.#timeout = new AttemptTimeout(this.isLongPoll);
   }
 
   get isAwaitingReply(): boolean {
@@ -77,8 +72,31 @@ export class RpcSender implements CopySender {
   }
 
   beginRequest(bytes: number): void {
+    this.#options.servers.route.begin();
+    this.beginRound();
     this.#setRequestBytes(bytes);
     this.#timeout.beginRequest(this.#options.servers);
+  }
+
+  beginRound(): void {
+    this.#failuresAfterSwitch = 0;
+  }
+
+  /** Routes away from the server whose attempt failed. Returns whether every server has been tried in this round. */
+  switchServer(isRequestLarge: boolean): boolean {
+    const { ends, route } = this.#options.servers;
+
+    // A copy to another server would take half of a thin link. The failure detector still finds a new leader.
+    if (this.#wasOnlySlow) return true;
+
+    // `moveOn` follows the leader hint, or else takes an untried server. It returns true if there was none left. A
+    // large request may go back to a hinted server that has timed out, because it may only have been slow to arrive.
+    if (route.target === this.#lastTarget) return route.moveOn(this.#leaderHint, isRequestLarge);
+
+    // All batchers of a pool share the route, and another batcher has already switched servers. It may not have found
+    // the leader either, so back off after as many failures as there are servers.
+    this.#failuresAfterSwitch++;
+    return this.#failuresAfterSwitch >= ends.length;
   }
 
   onIdle(): void {
@@ -88,6 +106,7 @@ export class RpcSender implements CopySender {
 
   /** Ends the current attempt, if there is one, as if it had timed out. */
   giveUp(): void {
+    this.#options.servers.lastReplies.onGivenUp(this.#requestKind);
     this.#finishAttempt(null);
   }
 
@@ -102,16 +121,15 @@ export class RpcSender implements CopySender {
    *
    * It allocates as few closures as possible, because every call passes here and may wait for a long time.
    */
-  send(method: string, args: unknown, key: unknown, isUrgent: boolean, early?: EarlyCopy): Promise<Reply | null> {
+  send(method: string, args: unknown, key: unknown = args, early?: EarlyCopy): Promise<Reply | null> {
     const late = this.#lateReply;
     this.#lateReply = null;
     if (late !== null && late.key === key) return Promise.resolve(late.reply);
 
     const { servers } = this.#options;
-    this.lastTarget = servers.route.target;
-    this.leaderHint = null;
-    this.wasOnlySlow = false;
-    this.#isUrgent = isUrgent;
+    this.#lastTarget = servers.route.target;
+    this.#leaderHint = null;
+    this.#wasOnlySlow = false;
     // A long poll's timeout may exceed the estimate. `#onTimer` then sets the timer again for the rest of the time.
     this.#timer ??= this.clock.setTimeout(this.#onTimer, this.#timeout.estimateMs);
 
@@ -120,7 +138,7 @@ export class RpcSender implements CopySender {
       const copy = new Copy(this, servers, key, resolve, reject);
       this.#beginAttempt(copy);
 
-      const replied = early?.reply ?? this.#transmit(copy, method, args, isUrgent);
+      const replied = early?.reply ?? this.#transmit(copy, method, args);
       this.#listenForReply(copy, replied, early);
     });
   }
@@ -141,19 +159,19 @@ export class RpcSender implements CopySender {
     // Record the wait, so that a timeout error can say which server has been silent, and since when. A healthy server
     // holds a long poll, so no result is due for one yet.
     servers.lastReplies.onSent(target, sentAt);
-    if (!this.isLongPoll) servers.lastReplies.onResultDue(this.#batcher.requestKind, target, sentAt);
+    if (!this.isLongPoll) servers.lastReplies.onResultDue(this.#requestKind, target, sentAt);
 
     // The failure detector ends the attempt early if it finds that another server has become the leader.
     servers.failover.add(copy, sentAt);
   }
 
-  #transmit(copy: Copy, method: string, args: unknown, isUrgent: boolean): Promise<Reply | null> {
+  #transmit(copy: Copy, method: string, args: unknown): Promise<Reply | null> {
     let scheduling: CallHint | undefined;
     if (this.isLongPoll) {
       // An endpoint that has too many calls in flight queues a long poll. It gets the copy as a handle, through which
       // it pauses the attempt's timeout, and sees whether the poll has been cancelled meanwhile.
       scheduling = copy;
-    } else if (isUrgent) {
+    } else if (this.#batcher.kind === "urgent") {
       scheduling = "urgent";
     }
 
@@ -197,12 +215,11 @@ export class RpcSender implements CopySender {
   /** Records what the server said, so that the error of a call that times out can tell why (last-replies.ts). */
   #recordForTimeoutErrors(copy: Copy, reply: Reply | null, nowMs: number): void {
     const { lastReplies } = copy.servers;
-    const kind = this.#batcher.requestKind;
     lastReplies.onReply(copy.target, reply);
     if (reply?.[0] === Status.ok || reply?.[0] === Status.denied) {
-      lastReplies.onResult(kind);
+      lastReplies.onResult(this.#requestKind);
     } else if (this.#inFlight === copy) {
-      lastReplies.onResultDue(kind, copy.target, nowMs);
+      lastReplies.onResultDue(this.#requestKind, copy.target, nowMs);
     }
   }
 
@@ -210,9 +227,9 @@ export class RpcSender implements CopySender {
     const copy = this.#inFlight;
     this.#inFlight = null;
     copy?.abandon();
-    if (reply === null && copy !== null) this.wasOnlySlow = this.#seemsOnlySlow(copy);
+    if (reply === null && copy !== null) this.#wasOnlySlow = this.#seemsOnlySlow(copy);
 
-    if (reply?.[0] === Status.notLeader) this.leaderHint = reply[NotLeaderReplyAt.leader];
+    if (reply?.[0] === Status.notLeader) this.#leaderHint = reply[NotLeaderReplyAt.leader];
     const stopError = reply === null ? null : this.#tallyStoppedServers(reply);
     if (stopError === null) {
       copy?.resolve(reply);
@@ -235,7 +252,7 @@ export class RpcSender implements CopySender {
   }
 
   /**
-   * Times out the current attempt. One timer serves all attempts: if it fires too early for this one, it is rearmed.
+   * Times out the current attempt. One timer serves all attempts, and is rearmed if it fires too early for this one.
    */
   readonly #onTimer = (): void => {
     this.#timer = undefined;
@@ -261,7 +278,7 @@ export class RpcSender implements CopySender {
   #waitingSince(copy: Copy): number {
     const { servers, target, sentAt } = copy;
     // An urgent request is small, and its next copy can overtake a backlog on a connection of its own.
-    if (this.#isUrgent) return sentAt;
+    if (this.#batcher.kind === "urgent") return sentAt;
 
     const isReplyArriving = slowLinkOf(servers.ends[target]).isReceiving === true;
     if (isReplyArriving) return Math.max(sentAt, this.clock.now());

@@ -2,8 +2,9 @@ import { Internal, InvalidArgumentError } from "../../runtime/index.js";
 import { VersionError } from "../errors.js";
 import { OkReplyAt, Status } from "../messages.js";
 import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
-import type { Batcher, BatcherOptions } from "./batcher.js";
+import type { BatcherOptions } from "./batcher-options.js";
 import { fail, type Call } from "./call.js";
+import type { RpcSender } from "./rpc-sender.js";
 
 /** The position of the state machine version in a `VersionReport`. */
 const VERSION_IN_FORCE_AT = 3;
@@ -16,11 +17,11 @@ const VERSION_IN_FORCE_AT = 3;
  * The client's option `gate` tells which version a call needs. Without that option, no call is too new.
  */
 export class VersionCheck {
-  readonly #batcher: Pick<Batcher, "send">;
+  readonly #rpc: RpcSender;
   readonly #options: BatcherOptions;
 
-  constructor(batcher: Pick<Batcher, "send">, options: BatcherOptions) {
-    this.#batcher = batcher;
+  constructor(rpc: RpcSender, options: BatcherOptions) {
+    this.#rpc = rpc;
     this.#options = options;
   }
 
@@ -40,7 +41,7 @@ export class VersionCheck {
     const isForLeader = true;
     const usesClusterVersion = this.#options.gate?.followsClusterVersion === true;
     const args = usesClusterVersion ? [isForLeader, this.#neededBy(calls)] : [isForLeader];
-    const reply = await this.#batcher.send(this.#options.methods.rules, args);
+    const reply = await this.#rpc.send(this.#options.methods.rules, args);
     if (reply?.[0] !== Status.ok) return false;
 
     // Read `servers` only now, because member discovery may have replaced the list during the request.

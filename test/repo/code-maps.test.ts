@@ -39,7 +39,7 @@ test.each(["raft/README.md", "kvraft/README.md"])(
 );
 
 test.each([
-  [TOUR, ["#applyLoop", "dedup", "#retryLoop"]],
+  [TOUR, ["#applyLoop", "dedup", "RetryLoop"]],
   [NAMES, ["makeRaft", "runPaxos", "PaxosNode"]],
 ])("%s links each name to the file that declares it", (page, some) => {
   const links = [...readText(page).matchAll(/\[`([^`]+)`\]\(([^)]+)\)/g)];

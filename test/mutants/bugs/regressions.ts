@@ -148,7 +148,7 @@ export const regressionMutants: readonly Mutant[] = [
   {
     name: "reverted-single-session-end",
     bug: "a client that closes while it leaves its session sends a second request, which displaces the first",
-    edits: [["service/client/command-batcher.ts", "if (this.#session === 0) return;", ""]],
+    edits: [["service/client/session.ts", "if (!this.isOpen) return;", ""]],
     scripts: ["test/service/session-end.test.ts"],
   },
   {

@@ -1,19 +1,21 @@
-// Sends a client's reads (queries) to the leader in batches. A query changes nothing, so unlike a command it needs no
+// Makes one attempt of a request with reads (queries). A query changes nothing, so unlike a command it needs no
 // session and no sequence number, and a retry is always safe.
 //
 // The queries of one event-loop tick share one "Ask" RPC. The leader answers them in order, but may leave some *open*,
 // because their results will take long or are large. The client resends each open query alone, as a long poll.
 //
-// `attempt` makes one try, and retry-loop.ts repeats it. The request arrives in service/server/handlers.ts.
+// The request leaves through rpc-sender.ts.
 
 import { RemoteError } from "../../labrpc/internal.js";
 import { EncodeError } from "../../runtime/index.js";
 import { decodeResult } from "../results.js";
-import { fail, settle, type Call } from "./call.js";
+import { fail, settle, type Call, type CallQueue } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./request-errors.js";
-import { Batcher, type BatcherOptions } from "./batcher.js";
+import type { BatcherOptions } from "./batcher-options.js";
+import type { Sender } from "./retry-loop.js";
+import type { RpcSender } from "./rpc-sender.js";
 import { hasEnded, type Request } from "./request.js";
-import { DeniedReplyAt, OkReplyAt, Status, type Denial, type Reply } from "../messages.js";
+import { DeniedReplyAt, OkReplyAt, Status, type Reply } from "../messages.js";
 import { VersionCheck } from "./version-check.js";
 
 /**
@@ -30,31 +32,33 @@ function argsOf(calls: readonly Call[], kind: "plain" | "longPoll"): unknown[] {
   return [queries.map((query) => query ?? null), longPollFlag, absent];
 }
 
-/** Fails the queries that the server denied. Unlike a command, a query cannot have been applied by an earlier copy. */
-function denyQueries(calls: readonly Call[], denials: readonly Denial[]): void {
-  const mayHaveBeenApplied = false;
-  deny(calls, denials, mayHaveBeenApplied);
-}
+export class QuerySender implements Sender {
+  readonly #batcher: CallQueue;
+  readonly #rpc: RpcSender;
+  readonly #method: string;
+  readonly #versions: VersionCheck;
 
-/** Batches queries, which change nothing and need no session. */
-export class QueryBatcher extends Batcher {
-  readonly #versions = new VersionCheck(this, this.options);
+  constructor(batcher: CallQueue, rpc: RpcSender, options: BatcherOptions) {
+    this.#batcher = batcher;
+    this.#rpc = rpc;
+    this.#method = options.methods.ask;
+    this.#versions = new VersionCheck(rpc, options);
+  }
 
-  /** Resolves to true if the request is finished, and to false if another server must be tried. */
-  protected async attempt(request: Request): Promise<boolean> {
+  async attempt(request: Request): Promise<boolean> {
     if (request.calls.some(this.#versions.isTooNew)) {
       const isChecked = await this.#versions.check(request.calls);
       if (!isChecked) return false;
     }
 
-    // Skip the queries that have ended, and those that have moved to a `LongPoller`. A call's `carrier` is its batcher.
-    const isStillOurs = (call: Call): boolean => !call.isOver && call.carrier === this;
+    // Skip the queries that have ended, and those that were resent as long polls. A call's `carrier` is its batcher.
+    const isStillOurs = (call: Call): boolean => !call.isOver && call.carrier === this.#batcher;
     if (!request.calls.every(isStillOurs)) request.calls = request.calls.filter(isStillOurs);
     if (request.calls.length === 0) return true;
 
     let reply: Reply | null;
     try {
-      reply = await this.send(this.options.methods.ask, argsOf(request.calls, "plain"), request.calls);
+      reply = await this.#rpc.send(this.#method, argsOf(request.calls, "plain"), request.calls);
     } catch (error) {
       const { calls } = request;
       const isSingle = calls.length <= 1;
@@ -75,7 +79,7 @@ export class QueryBatcher extends Batcher {
 
     // A denial answers no query, so the permitted ones are sent again.
     if (reply?.[0] === Status.denied) {
-      denyQueries(request.calls, reply[DeniedReplyAt.denials]);
+      deny(request.calls, reply[DeniedReplyAt.denials], /* mayHaveBeenApplied */ false);
       return hasEnded(request) || this.attempt(request);
     }
     if (reply?.[0] !== Status.ok) return false;
@@ -113,34 +117,31 @@ function resendAlone(query: Call): void {
   query.owner.onAlone(query);
 }
 
-/** Batches keep-alives and other small queries that must not wait behind a backlog. */
-export class UrgentBatcher extends QueryBatcher {
-  protected override isUrgent = true;
-}
-
 /**
- * A batcher for long polls: it sends one query at a time, whose result may take long or be large. A thousand watches
+ * Sends a long poll: one query, whose result may take long or be large. A thousand watches
  * are a thousand long polls, and every young-generation garbage collection copies all that they hold. So this class
  * uses no async function, and creates its one callback in advance instead of for each attempt.
  */
-export class LongPoller extends Batcher {
+export class LongPollSender implements Sender {
+  readonly #rpc: RpcSender;
+  readonly #method: string;
   #calls: readonly Call[] = [];
 
-  constructor(options: BatcherOptions) {
-    const isLongPoll = true;
-    super(options, isLongPoll);
+  constructor(rpc: RpcSender, options: BatcherOptions) {
+    this.#rpc = rpc;
+    this.#method = options.methods.ask;
   }
 
-  protected attempt({ calls }: Request): Promise<boolean> {
+  attempt({ calls }: Request): Promise<boolean> {
     this.#calls = calls;
-    return this.send(this.options.methods.ask, argsOf(calls, "longPoll"), calls).then(this.#onPollReply);
+    return this.#rpc.send(this.#method, argsOf(calls, "longPoll"), calls).then(this.#onPollReply);
   }
 
   readonly #onPollReply = (reply: Reply | null): boolean => {
     if (reply?.[0] === Status.ok) {
       settle(this.#calls[0] as Call, decodeResult(reply[OkReplyAt.answers][0]));
     } else if (reply?.[0] === Status.denied) {
-      denyQueries(this.#calls, reply[DeniedReplyAt.denials]);
+      deny(this.#calls, reply[DeniedReplyAt.denials], /* mayHaveBeenApplied */ false);
     } else {
       return false;
     }
