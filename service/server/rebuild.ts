@@ -52,7 +52,7 @@ export class Rebuild {
     this.#loop = loop;
   }
 
-  /** Resolves when the rebuild in progress is over. Null if there is none. */
+  /** Resolves when the rebuild in progress is over, or is null. Readers wait for it: the state may be whole but wrong. */
   get done(): Promise<void> | null {
     return this.#done;
   }
@@ -81,6 +81,7 @@ export class Rebuild {
     }
 
     this.#loop.abandonProposals();
+    // Abort the long reads that still use a view of the wrong state.
     this.#loop.access.endViews();
     return this.#done;
   }

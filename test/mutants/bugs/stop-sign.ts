@@ -80,7 +80,7 @@ export const stopSignMutants: readonly Mutant[] = [
   ]),
   inPaxos("chosen-members-not-stored", "a server does not persist that new members are chosen", [
     STATE,
-    "this.persist(/* snapshot */ null, /* isInstalled */ false, /* no truncation */ 0, /* firstIndex */ 0, /* rows */ []);",
+    "this.persist(/* snapshot */ null, /* isInstalled */ false, /* no truncation */ 0, /* firstIndex */ 0, []);",
     "",
   ]),
   inPaxos("chosen-members-told-before-stored", "a server reports that it knows the members before that is durable", [

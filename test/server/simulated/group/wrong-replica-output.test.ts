@@ -2,10 +2,11 @@
 
 // What leaves a replica that has diverged: watches, paged reads and shards.
 
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 
-import { ClientStream } from "../../../../kvraft/client/watches/client-stream.js";
+import { KV_SERVICE, QueryKind } from "../../../../kvraft/internal.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
+import { Client } from "../../../../service/index.js";
 import { isShardCommand, RepairKind, ShardKind } from "../../../../shards/protocol.js";
 import { resumingScan } from "../../../../tools/cli/survey/reading.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
@@ -169,22 +170,21 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
 test(
   "a recall ends long polls, also between two of them",
   story(false, async ({ net, clerk, sleep, repair }) => {
-    const probe = vi.spyOn(ClientStream.prototype, "onProbe").mockImplementation(function (this: ClientStream) {
-      this.claimProbe();
-    });
-    const paused = clerk.watch("bank/");
+    // Only a Clerk of 0.13.0 sends long polls. The reply for a compacted revision is the only one with one element.
+    const servers = WEST.map((id) => net.node(id).groupOf("kv").localEnd);
+    const client = new Client({ name: KV_SERVICE, servers, runtime: net.runtime });
+    const poll = async (from: number) => {
+      const result = await client.longPoll([QueryKind.changes, "bank/", from]);
+      return result.length === 1 ? "compacted" : await poll(result[0]);
+    };
+    const { revision } = await clerk.list("bank/");
     await clerk.put("bank/other", "1");
-    await sleep(100);
-    await clerk.put("bank/other", "2");
-    const waiting = consume(clerk.watch("bank/"));
+    const waiting = poll(revision + 2);
     await sleep(100);
     expect(groupOn(net, 1).watchers.size).toBe(1);
     corrupt(net, 1);
     await repair();
-    const late = consume(paused);
-    await sleep(500);
-    probe.mockRestore();
-    expect([waiting.code, late.code]).toEqual(["COMPACTED", "COMPACTED"]);
+    expect([await waiting, await poll(revision + 1)]).toEqual(["compacted", "compacted"]);
   }),
 );
 
