@@ -4,6 +4,8 @@
 // older cluster version, and no new command enters a log that an older release may still have to read.
 
 export class Floor {
+  /** Called when the leader begins to hold callers. */
+  onHold: (() => void) | undefined;
   readonly #isReached: () => boolean;
   readonly #isLeader: () => boolean;
   #held: Promise<void> | null = null;
@@ -22,8 +24,12 @@ export class Floor {
   /** Returns null if the caller may go on, and otherwise a promise that resolves when it should ask again. */
   hold(): Promise<void> | null {
     if (!this.#isHolding) return null;
-    this.#held ??= new Promise((resolve) => (this.#resolve = resolve));
-    return this.#held;
+    if (this.#held !== null) return this.#held;
+
+    const held = new Promise<void>((resolve) => (this.#resolve = resolve));
+    this.#held = held;
+    this.onHold?.();
+    return held;
   }
 
   /** Call it after entries were applied, and after a change of leadership. */

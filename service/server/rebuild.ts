@@ -52,7 +52,9 @@ export class Rebuild {
     this.#loop = loop;
   }
 
-  /** Resolves when the rebuild in progress is over, or is null. Readers wait for it: the state may be whole but wrong. */
+  /**
+   * Resolves when the rebuild in progress is over, or is null. Readers wait for it: the state may be whole but wrong.
+   */
   get done(): Promise<void> | null {
     return this.#done;
   }

@@ -75,6 +75,7 @@ export class Upgrader {
   /** While this is set, a round runs it in place of proposing a version entry. */
   insteadOfProposing: (() => Promise<void>) | undefined;
   readonly #options: UpgraderOptions;
+  #isStopped = false;
   #isInRound = false;
   #timer: TimerHandle | undefined;
 
@@ -83,6 +84,16 @@ export class Upgrader {
     options.log.onStateChange(() => this.#upgradePeriodically());
     // The log of a sole member may lead already.
     this.#upgradePeriodically();
+  }
+
+  /**
+   * Stops the polls, and returns a function that proposes this server's own highest versions. That is safe only if all
+   * members run the same code.
+   */
+  takeOver(): () => void {
+    const { max, propose } = this.#options;
+    this.#isStopped = true;
+    return () => void propose(max).catch(ignoreExpected);
   }
 
   report(): VersionReport {
@@ -104,7 +115,7 @@ export class Upgrader {
     const { clock, inForce, log, newestCluster } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
-    if (!log.getState().isLeader) return;
+    if (!log.getState().isLeader || this.#isStopped) return;
 
     // Stop only at the newest version. Below it, the timer keeps running even while `max` holds this leader
     // back, because another group may reach a higher version, which this group must then adopt.

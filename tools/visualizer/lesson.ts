@@ -99,6 +99,7 @@ const NO_SNAPSHOTS = -1;
 const STORE: Plan["kv"] = {
   maxRaftState: NO_SNAPSHOTS,
   maxSessions: 100,
+  beginsAtFirstCall: true,
   readMode: "barrier",
   sessionIdleMs: 10 * LATEST_EVENT_MS,
 };

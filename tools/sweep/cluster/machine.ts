@@ -194,6 +194,7 @@ export class KvMachine extends Machine {
     const { plan } = this.#context;
     const options = this.#serverOptions(process, storage);
     const kv = this.#context.startServer?.(options, this) ?? (startKVServer(options) as NodeKVServer);
+    if (plan.kv.beginsAtFirstCall === true) kv.replica.rsm.floor.onHold = kv.replica.upgrader.takeOver();
     this.kv = kv;
     process.serve(kv.service, kv.raft.service);
     this.#reportMembers(process.boot, kv);

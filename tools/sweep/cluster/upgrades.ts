@@ -37,7 +37,7 @@ export class Upgrades implements ClusterObserver {
   /** False while every server is healed and upgraded, but the cluster version has not risen yet. */
   get isDone(): boolean {
     const { cluster, core, plan } = this.#sim;
-    if (core.others.length > 0 || this.#pinned.size > 0) return true;
+    if (core.others.length > 0 || this.#pinned.size > 0 || plan.kv.beginsAtFirstCall === true) return true;
     return core.servers.every(
       (server) => cluster.machine(server).kv?.replica.versions.cluster === finalClusterVersion(plan),
     );

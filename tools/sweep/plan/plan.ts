@@ -54,6 +54,11 @@ const kv = requiredFields(
     readMode: oneOf(["barrier", "log"]),
   },
   {
+    /**
+     * The leader polls no versions, and logs the cluster version only with the first call. A picture of the cluster
+     * then shows nothing but Raft until a client begins.
+     */
+    beginsAtFirstCall: boolean,
     /** A server refuses writes when more than this many bytes are waiting to be applied. */
     maxPendingBytes: integer(1),
     /** How large the store may get, by server. The current leader's limits apply. Default: no limits. */

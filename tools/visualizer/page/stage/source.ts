@@ -70,7 +70,7 @@ function endlessPlan({ engine, members, seed, servers }: Endless, chaosMs: numbe
     servers,
     ...(members !== undefined && { members: { first: members, changes: [] } }),
     raft: members === undefined ? SETTINGS : { ...SETTINGS, preVote: true },
-    kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: NEVER_MS },
+    kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: NEVER_MS, beginsAtFirstCall: true },
     storage: { segmentBytes: 1 << 20, recordBytes: 1 << 20, diskFullRetryMs: 50 },
     disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
     network: { ...quietConditions, delayMs: [32, 48], noticeMs: [200, 250] },
