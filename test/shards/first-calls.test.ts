@@ -21,6 +21,23 @@ describe("the first call of a clerk", () => {
   );
 
   test(
+    "fails alone if `shardOf` throws, as later calls do",
+    shardStory(async (scene) => {
+      const error = new Error("no shard for this folder");
+      const shardOf = (folder) => {
+        if (folder === "bad") throw error;
+        return 0;
+      };
+      const clerk = scene.clerk(undefined, { shardOf });
+      const callAll = () => Promise.allSettled([clerk.put("bad/1", "v"), clerk.get("bad/1"), clerk.put("a/1", "v")]);
+      const outcomes = [{ reason: error }, { reason: error }, { status: "fulfilled" }];
+      expect(await callAll()).toMatchObject(outcomes);
+      expect(await callAll()).toMatchObject(outcomes);
+      await clerk.close({ timeoutMs: 1000 });
+    }),
+  );
+
+  test(
     "is redirected by a leader that takes it before it has applied the creation of the map",
     shardStory(async (scene) => {
       const { runtime } = scene;
