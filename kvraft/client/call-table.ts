@@ -100,7 +100,7 @@ export type Caller = "program" | "internal" | "keptOpen";
 export interface MethodCall {
   readonly name: keyof Clerk;
   readonly facts: CallFacts;
-  /** An interceptor may replace arguments. */
+  /** An interceptor may replace the options and callbacks, but not the key. */
   readonly args: unknown[];
   readonly caller: Caller;
   /** The method's body, which runs after the last interceptor. */

@@ -66,11 +66,15 @@ export class ClerkCore {
 
   constructor(newClerk: NewClerk, options: ClientOptions, { streams, ...parts }: ClerkParts = {}) {
     this.client = new Client(
+      // The gate holds back the requests that the cluster version does not allow yet.
       { ...options, sizeOf, gate: VERSION_GATE },
       {
         ...parts,
         trustsCallOptions: true,
+        // A server may decline a large query in a batch, and the client then resends it alone. Later writes of the key
+        // must keep waiting for it.
         keepsOrderOfResentQueries: true,
+        // The forwarder answers a read from this Clerk's own pending writes, so that a popular key stays fast.
         makeForwarder: (control) => new ReadForwarder(control, options.runtime),
       },
     );
@@ -189,7 +193,8 @@ export class ClerkCore {
   }
 
   /**
-   * A closing client refuses calls itself, unless it is draining. It cannot tell then which calls are the program's.
+   * A closing client refuses calls itself, unless it is *draining*: it then accepts them, because `close` waits for an
+   * operation of `keepOpen` that needs more calls. Only the Clerk can tell which calls are the program's.
    */
   #isRefused({ caller, facts }: MethodCall): boolean {
     if (!this.client.pending.isDraining || caller !== "program") return false;

@@ -24,7 +24,7 @@ export interface CopySender {
   /** Whether a thin link may need longer than the attempt's timeout to send the bytes in flight. */
   readonly mayBeSlow: boolean;
   /** Stops waiting for the reply to the request in flight. */
-  giveUp(): void;
+  endAttempt(): void;
 }
 
 /**
@@ -70,7 +70,7 @@ export class Copy extends Attempt implements LongPoll {
   }
 
   redirect(): void {
-    if (!this.isCancelled && this.target !== this.servers.route.target) this.#sender.giveUp();
+    if (!this.isCancelled && this.target !== this.servers.route.target) this.#sender.endAttempt();
   }
 
   /** Marks this copy of the request as abandoned by its batcher, and removes it from the failure detector. */

@@ -105,9 +105,14 @@ export class RpcSender implements CopySender {
   }
 
   /** Ends the current attempt, if there is one, as if it had timed out. */
+  endAttempt(): void {
+    this.#finishAttempt(null);
+  }
+
+  /** Ends the current attempt of a request that will not be sent again. */
   giveUp(): void {
     this.#options.servers.lastReplies.onGivenUp(this.#requestKind);
-    this.#finishAttempt(null);
+    this.endAttempt();
   }
 
   close(): void {

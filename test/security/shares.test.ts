@@ -43,7 +43,7 @@ describe("a user that fills a shared limit leaves room for the others", () => {
     await owner.clerk.put("a/key", "written", LIMIT);
 
     // It also claims that its watches resume after a failover.
-    const subscribe = (count: number) => [times(count, (id) => [StreamKind.watch, "t", id, "a/", 1, true]), false];
+    const subscribe = (count: number) => [times(count, (id) => [StreamKind.watch, "t", id, "a/", 1, true]), null];
     const refusal = [0, 16];
     expect(await end.call("kv/KVServer.Ask", subscribe(33))).toMatchObject({ 2: { 32: refusal } });
     const reply = await connectAs(SECRET.peer).call<unknown[][]>("kv/KVServer.Ask", subscribe(1));

@@ -174,7 +174,7 @@ test(
     const servers = WEST.map((id) => net.node(id).groupOf("kv").localEnd);
     const client = new Client({ name: KV_SERVICE, servers, runtime: net.runtime });
     const poll = async (from: number) => {
-      const result = await client.longPoll([QueryKind.changes, "bank/", from]);
+      const result = await client.query([QueryKind.changes, "bank/", from], { longPoll: true });
       return result.length === 1 ? "compacted" : await poll(result[0]);
     };
     const { revision } = await clerk.list("bank/");
