@@ -31,7 +31,7 @@ export function commitOf(reads: SnapshotReads, writes: readonly Write[]): Commit
   // The store accepts increments in a transaction, but the type of its command omits them. Hence the cast.
   const command: Commit["command"] = [OpKind.transaction, conditions, writes as readonly SimpleOp[], []];
   checkTransactionBytes(command);
-  return { conditions, writes, command, span: spanOf(conditions, writes) };
+  return { conditions, writes, command, span: writtenSpanOf(conditions, writes) };
 }
 
 function checkSize(reads: number, ranges: number, writes: number): void {
@@ -54,7 +54,7 @@ function checkSize(reads: number, ranges: number, writes: number): void {
  * A key is *commuting* if the transaction does nothing with it but increment it. The order of such increments does not
  * matter, so they do not wait for each other.
  */
-function spanOf(conditions: Commit["conditions"], writes: readonly Write[]): KeysAndPrefixes {
+function writtenSpanOf(conditions: Commit["conditions"], writes: readonly Write[]): KeysAndPrefixes {
   const keys: string[] = [];
   const prefixes: string[] = [];
   const incremented: string[] = [];

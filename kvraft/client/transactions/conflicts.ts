@@ -36,7 +36,6 @@ export class Conflicts {
   /** The most revisions by which one of those keys has advanced between two attempts. */
   #longestAdvance = 0;
 
-  /** The condition of the last read that was found to be outdated. */
   get lastOutdated(): Condition | RangeCondition | undefined {
     return this.#lastOutdated;
   }

@@ -42,7 +42,6 @@ export class ContendedKey {
   }
 
   addSample(sampleMs: number): void {
-    // The first sample initializes the mean.
     this.#meanMs ||= sampleMs;
     // A single pause, such as an election, must not shed most of the queue.
     const ms = Math.min(sampleMs, 2 * this.turnMs);

@@ -49,6 +49,9 @@ const HOPELESS_BACKOFF_MS = 50;
  */
 const TURNS_TO_LOCK = 2;
 
+/** Whether an attempt sends its commit, or why it does not. A "doomed" commit is bound to fail. */
+type CommitDecision = "send" | "shed" | "doomed" | "mustQueueFirst";
+
 /** Decides when one transaction commits, queues and retries under contention. */
 export class Contender {
   readonly #shared: SharedContention;
@@ -61,7 +64,6 @@ export class Contender {
   readonly #locking: Locking;
   /** Decides whether to shed the transaction. Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
-  /** The kind of the latest wait of the transaction. */
   #waitKind: WaitKind = "key";
   /** The commit that was last passed to `onHeld`. Undefined if there was none, or if a read of a key was held since. */
   #heldCommit: Call | undefined;
@@ -146,16 +148,15 @@ export class Contender {
   }
 
   /**
-   * Records what an attempt has read (`conditions`) and written, and returns whether it may send its commit. It may not
-   * if the transaction has been shed, if the commit is bound to fail, or if the transaction has to join a wait queue
-   * first. `isStale` says that the attempt is known to have read an outdated value (stale-reads.ts).
+   * Records what an attempt has read (`conditions`) and written, and decides about its commit. `isStale` says that
+   * the attempt is known to have read an outdated value (stale-reads.ts).
    */
   prepareCommit(
     conditions: readonly (Condition | RangeCondition)[],
     written: readonly string[],
     isStale: boolean,
-  ): boolean {
-    if (this.#isShed) return false;
+  ): CommitDecision {
+    if (this.#isShed) return "shed";
     this.#writtenKeys = written.slice(0, MAX_QUEUES);
     this.#locking.recordReads(conditions);
 
@@ -164,17 +165,17 @@ export class Contender {
     const doomedRead = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
     if (isStale || doomedRead !== undefined) {
       this.#conflicts.recordDoomedAttempt(doomedRead);
-      return false;
+      return "doomed";
     }
     this.#conflicts.recordReads(conditions);
 
     // If others queue for a written key, the transaction must join them first. One that has read nothing cannot
     // conflict, but it queues too, or it would starve the transactions that read.
     const hasAddedLocks = this.#addWantedLocks(this.#writtenKeysWithQueue());
-    if (hasAddedLocks) return false;
+    if (hasAddedLocks) return "mustQueueFirst";
 
     this.#lookForQueues();
-    return true;
+    return "send";
   }
 
   /** Reports the commit to `WaitQueues`, which now and then checks whether others queue for the written keys. */
@@ -276,8 +277,8 @@ export class Contender {
    */
   #passOnLocks(): void {
     if (this.#order.hasBlockedCalls) {
-      // The next transaction asks for the lock only after its first attempt. The lock is kept for twice the duration of
-      // this transaction's last attempt, plus a millisecond.
+      // The next transaction asks for the lock only after its first attempt, which should take about as long as this
+      // transaction's last.
       const keepMs = 2 * this.#attemptMs + 1;
       this.#locking.handOver(keepMs);
     } else {

@@ -124,6 +124,7 @@ export class LateWork {
 
   #onReturned(): void {
     this.#phase = "returned";
+    // The first write whose microtask has not run yet came after the return (`noteWrite`).
     this.#firstLateKey = this.#awaitedKeys[this.#timelyCount];
   }
 

@@ -8,7 +8,7 @@
 
 import { assert, KeySet, onAbort, type Clock, type TimerHandle } from "../../../runtime/index.js";
 import { RANGE, type Condition, type RangeCondition } from "../../commands.js";
-import type { HeldLock, WaitQueues } from "./wait-queues.js";
+import type { AcquiredLock, WaitQueues } from "./wait-queues.js";
 
 /** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */
 export const MAX_QUEUES = 16;
@@ -20,12 +20,12 @@ interface Queuing {
   /** Cancels the wait. */
   readonly wait: AbortController;
   /** The locks that the transaction has got so far. */
-  readonly locks: HeldLock[];
+  readonly locks: AcquiredLock[];
 }
 
 interface Holding {
   readonly name: "holding";
-  readonly locks: HeldLock[];
+  readonly locks: AcquiredLock[];
   /** Releases the locks, in case the transaction's function hangs. */
   readonly timer: TimerHandle;
   /** Whether a whole attempt has run, and failed, under these locks. If so, the timer is long enough for an attempt. */
@@ -55,8 +55,7 @@ export class Locking {
   readonly #queues: WaitQueues;
   readonly #clock: Clock;
   #state: State = OPTIMISTIC;
-  /** The keys whose locks the transaction wants. */
-  #wanted: readonly string[] = NONE;
+  #wantedKeys: readonly string[] = NONE;
   #holdMs = INITIAL_HOLD_MS;
   #losses = 0;
   #hasReleasedEarly = false;
@@ -76,7 +75,7 @@ export class Locking {
   }
 
   get lacksLocks(): boolean {
-    return this.#wanted.length > this.#locks.length;
+    return this.#wantedKeys.length > this.#locks.length;
   }
 
   /**
@@ -88,15 +87,15 @@ export class Locking {
   }
 
   holdsAsReader(key: string): boolean {
-    return this.#locks.some((held) => held.key === key && held.isReader);
+    return this.#locks.some((acquired) => acquired.key === key && acquired.isReader);
   }
 
   /** Adds keys to those whose locks the transaction wants. Returns whether one of them is new. */
   want(keys: readonly string[]): boolean {
-    const countBefore = this.#wanted.length;
-    const union = new KeySet([...this.#wanted, ...keys]);
-    this.#wanted = [...union.values()].slice(0, MAX_QUEUES);
-    return this.#wanted.length > countBefore;
+    const countBefore = this.#wantedKeys.length;
+    const union = new KeySet([...this.#wantedKeys, ...keys]);
+    this.#wantedKeys = [...union.values()].slice(0, MAX_QUEUES);
+    return this.#wantedKeys.length > countBefore;
   }
 
   /**
@@ -111,17 +110,17 @@ export class Locking {
     const stopListening = signal && onAbort(signal, () => this.cancelWait());
 
     try {
-      for (const key of this.#wanted.toSorted()) {
-        let held = this.#inherit(key, beganAt);
-        if (held === null) {
+      for (const key of this.#wantedKeys.toSorted()) {
+        let acquired = this.#inherit(key, beganAt);
+        if (acquired === null) {
           onWait(key);
-          held = await this.#queues.lock(key, this.#hasRead(key), queuing.wait.signal);
+          acquired = await this.#queues.lock(key, this.#hasRead(key), queuing.wait.signal);
         }
-        if (held === null) {
+        if (acquired === null) {
           this.release();
           return this.#become(REFUSED);
         }
-        queuing.locks.push(held);
+        queuing.locks.push(acquired);
       }
     } finally {
       stopListening?.();
@@ -173,12 +172,12 @@ export class Locking {
   handOver(keepMs: number): void {
     const state = this.#state;
     if (canHaveLocks(state) && state.locks.length === 1) {
-      this.#queues.handOver(state.locks.pop() as HeldLock, Math.min(keepMs, INITIAL_HOLD_MS));
+      this.#queues.handOver(state.locks.pop() as AcquiredLock, Math.min(keepMs, INITIAL_HOLD_MS));
     }
     this.release();
   }
 
-  get #locks(): readonly HeldLock[] {
+  get #locks(): readonly AcquiredLock[] {
     return canHaveLocks(this.#state) ? this.#state.locks : NONE;
   }
 
@@ -199,19 +198,19 @@ export class Locking {
    * Returns the lock that an earlier transaction of this clerk has handed over, if this one may use it. Otherwise it
    * releases that lock and returns null.
    */
-  #inherit(key: string, beganAt: number): HeldLock | null {
-    const held = this.#queues.takeOver(key);
-    if (held === undefined) return null;
+  #inherit(key: string, beganAt: number): AcquiredLock | null {
+    const acquired = this.#queues.takeOver(key);
+    if (acquired === undefined) return null;
 
     // A reader cannot use an overwriter's lock, for which the other clerks would not queue.
-    const isRightKind = held.isReader || !this.#hasRead(key);
+    const isRightKind = acquired.isReader || !this.#hasRead(key);
     // Handovers are only for single locks, as in `handOver`. If it wants several, a transaction must queue.
-    const isOnlyLock = this.#wanted.length === 1;
+    const isOnlyLock = this.#wantedKeys.length === 1;
     // A transaction that began after the lock was acquired must queue, or one busy clerk could keep the lock forever.
-    const isOldEnough = beganAt < held.acquiredAt;
-    if (isRightKind && isOnlyLock && isOldEnough) return held;
+    const isOldEnough = beganAt < acquired.acquiredAt;
+    if (isRightKind && isOnlyLock && isOldEnough) return acquired;
 
-    void held.lock.release();
+    void acquired.lock.release();
     return null;
   }
 

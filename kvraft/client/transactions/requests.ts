@@ -74,9 +74,8 @@ export class Requests {
     const ops = command[TransactionAt.thenOps];
     this.lastKey = ops[0]?.[OpAt.key];
 
-    // The attempt ends here if its commit is bound to fail, or if it must first queue behind other Clerks.
-    const maySend = this.#contender.prepareCommit(conditions, keysThatNeedTurns(commit), this.#staleReads.isStale);
-    if (!maySend) return null;
+    const decision = this.#contender.prepareCommit(conditions, keysThatNeedTurns(commit), this.#staleReads.isStale);
+    if (decision !== "send") return null;
 
     const result = await this.#send(commit);
     if (result === null) return null;
@@ -96,6 +95,7 @@ export class Requests {
     const call = this.#heldCall();
     if (call !== undefined) this.#contender.onHeld(span.keys, call);
     this.#contender.onCommitSent();
+    // The contender may have ended calls of its locks, and the commit may have waited only for those.
     const result = call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent;
 
     // A commit without conditions cannot conflict, and so is never retried. The Clerk's later writes may follow it

@@ -47,7 +47,7 @@ interface RecentKey {
   isDenied: boolean;
 }
 
-export interface HeldLock {
+export interface AcquiredLock {
   readonly key: string;
   readonly lock: Lock;
   readonly acquiredAt: number;
@@ -57,7 +57,7 @@ export interface HeldLock {
 
 /** A lock that a finished transaction has left for the next transaction of the same clerk. */
 interface Handover {
-  readonly held: HeldLock;
+  readonly acquired: AcquiredLock;
   readonly timer: TimerHandle;
 }
 
@@ -75,7 +75,7 @@ export class WaitQueues {
    * still keeps the lock of a finished reader (see `handOver`).
    */
   hasQueue(key: string): boolean {
-    return this.#recent.get(key)?.hasQueue === true || this.#handovers.get(key)?.held.isReader === true;
+    return this.#recent.get(key)?.hasQueue === true || this.#handovers.get(key)?.acquired.isReader === true;
   }
 
   /**
@@ -113,7 +113,7 @@ export class WaitQueues {
   }
 
   /** Waits for the lock of a key. Returns null if the lock is denied or lost, or if the wait is aborted. */
-  async lock(key: string, isReader: boolean, signal: AbortSignal): Promise<HeldLock | null> {
+  async lock(key: string, isReader: boolean, signal: AbortSignal): Promise<AcquiredLock | null> {
     if (this.#recent.get(key)?.isDenied === true) return null;
     try {
       const lock = await this.#store.lock(key + LOCK_SUFFIX, isReader ? "" : OVERWRITER, { signal, ttlMs: TTL_MS });
@@ -125,23 +125,22 @@ export class WaitQueues {
   }
 
   /** Keeps a finished transaction's lock for up to `keepMs`, so that the clerk's next transaction can take it over. */
-  handOver(held: HeldLock, keepMs: number): void {
+  handOver(acquired: AcquiredLock, keepMs: number): void {
     const release = (): void => {
-      const unclaimed = this.takeOver(held.key);
+      const unclaimed = this.takeOver(acquired.key);
       void unclaimed?.lock.release();
     };
 
     // A key has at most one handover, so an earlier one that was not taken over is released now.
     release();
-    this.#handovers.set(held.key, { held, timer: this.#store.runtime.clock.setTimeout(release, keepMs) });
+    this.#handovers.set(acquired.key, { acquired, timer: this.#store.runtime.clock.setTimeout(release, keepMs) });
   }
 
-  /** Removes and returns the lock that was handed over for a key, if there is one. */
-  takeOver(key: string): HeldLock | undefined {
+  takeOver(key: string): AcquiredLock | undefined {
     const handover = this.#handovers.get(key);
     if (handover !== undefined) this.#store.runtime.clock.clearTimeout(handover.timer);
     this.#handovers.delete(key);
-    return handover?.held;
+    return handover?.acquired;
   }
 
   #onError(key: string, error: unknown): void {

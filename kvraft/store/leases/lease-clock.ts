@@ -7,7 +7,7 @@
 // A checkpoint must cost the same for any number of leases. So leases join *epochs* (epoch.ts), and a checkpoint moves
 // only the epochs:
 //
-//     fresh     -- any checkpoint -------------------> closing -- the next checkpoint --> started
+//     fresh     -- any checkpoint -------------------> closing -- the next checkpoint --> onLeaseClock (started)
 //     renewing  -- a new leader's first checkpoint --> closing
 //
 // - A lease without keep-alives joins the fresh epoch. It starts only at the second checkpoint, because the first may

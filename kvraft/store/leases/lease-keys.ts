@@ -49,7 +49,7 @@ export class LeaseKeys {
     this.#table.saveKeys(lease);
   }
 
-  /** Tells an item's lease of the item's next version. */
+  /** Tells an item's lease of the item's next version. A packed lease holds no version, so nothing needs saving. */
   update(item: Item): void {
     const lease = this.#table.get(item.lease);
     lease?.update(item, this.#table.pointerFor(lease, item));

@@ -1,7 +1,8 @@
 // Where leases are stored. It knows nothing of their time.
 //
 // A store may have a lease for each of millions of keys with a TTL, and an object for each would fill V8's heap. So a
-// lease has one of two forms (`isPackedLease`). Only a renewal changes it, by replacing the lease with an object.
+// lease has one of two forms (`isPackedLease`). A checkpoint that moves a lease to another epoch replaces it with an
+// object. Nothing else changes the form.
 //
 // - *Packed*: the lease of a key with a TTL is a record in a page (ttl-leases.ts). `get` returns a copy, so a change of
 //   its keys needs `saveKeys`.

@@ -31,9 +31,9 @@ export class TtlClock {
   /** The number of leases that count by this clock. */
   leaseCount = 0;
 
-  // The store calls `advance` at the start of each command. That resets `epoch`. A valid stamp sets both fields.
+  // The store calls `advance` at the start of each command. That resets `commandEpoch`. A valid stamp sets both fields.
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
-  epoch: Epoch | undefined;
+  commandEpoch: Epoch | undefined;
   /** The wall-clock time minus the TTL clock in the last valid stamp, or Infinity if that is unknown. */
   #offsetMs = Infinity;
 
@@ -41,19 +41,20 @@ export class TtlClock {
   #deadlines: WallDeadlines | undefined;
 
   /**
-   * Advances the clock to the stamp of the current command, and sets `epoch`. `term` is that of the last checkpoint.
+   * Advances the clock to the stamp of the current command, and sets `commandEpoch`. `term` is that of the last
+   * checkpoint.
    *
-   * If the command has no stamp, or one of another term, the clock stays and `epoch` becomes undefined. Another term
-   * can occur on Paxos, which may commit an earlier leader's entry after those of a later leader.
+   * If the command has no stamp, or one of another term, the clock stays and `commandEpoch` becomes undefined. Another
+   * term can occur on Paxos, which may commit an earlier leader's entry after those of a later leader.
    */
   advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
-    this.epoch = undefined;
+    this.commandEpoch = undefined;
     if (stamp?.[StampAt.term] !== term) return;
 
     const [, clockMs, wallMs] = stamp;
     if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
     this.#offsetMs = offsetOf(clockMs, wallMs);
-    this.epoch = ttlEpochAt(clockMs);
+    this.commandEpoch = ttlEpochAt(clockMs);
 
     // The clock never goes back. Under backpressure, a checkpoint can overtake a write with an older stamp.
     if (clockMs < this.ms) return;
@@ -76,7 +77,7 @@ export class TtlClock {
   /** Updates the deadlines by the stamp of a checkpoint, after `advance` has taken it. */
   checkpoint(stamp: Stamp | undefined): void {
     // Without an epoch, `advance` has ignored the stamp.
-    if (stamp === undefined || this.epoch === undefined) return;
+    if (stamp === undefined || this.commandEpoch === undefined) return;
 
     // `confirmed` is what the leader has just learned from the servers' wall clocks, if anything.
     const confirmed = stamp[StampAt.confirmed];
@@ -91,8 +92,8 @@ export class TtlClock {
 
   /** Records the deadline of a TTL that the current command sets, and returns its epoch. */
   start(ttlMs: number): Epoch | undefined {
-    if (this.epoch !== undefined) this.#deadlines?.add(this.epoch.startMs, ttlMs, this.#offsetMs);
-    return this.epoch;
+    if (this.commandEpoch !== undefined) this.#deadlines?.add(this.commandEpoch.startMs, ttlMs, this.#offsetMs);
+    return this.commandEpoch;
   }
 
   /**
@@ -124,7 +125,6 @@ export class TtlClock {
     return this.#deadlines === undefined ? [this.ms, this.wallMs] : [this.ms, this.wallMs, this.#deadlines.rows()];
   }
 
-  /** Replaces the clock, including its deadlines. */
   set(ms: number, wallMs: number, deadlines?: readonly CohortRow[]): void {
     this.ms = ms;
     this.wallMs = wallMs;

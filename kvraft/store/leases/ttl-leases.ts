@@ -25,7 +25,7 @@ import type { TtlClock } from "./ttl-clock.js";
  * Whether a lease belongs in `TtlLeases`, which it does if a record can describe it. A record has no field for an owner
  * or for `isDedicated`, and holds only non-negative integers.
  *
- * The answer never changes for one `Granted`, because a renewal replaces that object.
+ * The answer never changes for one `Granted`, because a move to another epoch replaces that object.
  */
 export function isPackedLease({ id, isDedicated, owner, epoch, ttlMs }: Granted): boolean {
   const hasWholeTimes = Number.isSafeInteger(ttlStartOf(epoch)) && Number.isSafeInteger(ttlMs) && ttlMs >= 0;
@@ -64,7 +64,6 @@ export class TtlLeases {
     return record && this.leaseOf(record);
   }
 
-  /** Returns the lease that a record describes. */
   leaseOf(record: LeaseRecord): Granted {
     const { id, ttlMs, startMs, itemKey } = decodeLeaseRecord(record);
 

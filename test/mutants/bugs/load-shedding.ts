@@ -29,7 +29,7 @@ export const loadSheddingMutants: readonly Mutant[] = [
   ]),
   tested("shed-transaction-commits", "a transaction commits after it has given up its place", [
     CONTENDER,
-    "    if (this.#isShed) return false;\n",
+    '    if (this.#isShed) return "shed";\n',
     "",
   ]),
   tested("shed-transaction-retries", "a transaction runs again after it has given up its place", [
