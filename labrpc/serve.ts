@@ -1,5 +1,6 @@
 // Serves one RPC: runs its handler, and encodes the reply or turns a failure into a `RemoteError`. The simulated
-// network and the TCP transport share these functions and the checks of a request, so that both behave alike.
+// network and the TCP transport share these functions and the checks of a request, so that both behave alike. The
+// handlers of a key/value server are in service/server/handlers.ts.
 
 import { checkOptions, encode } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";

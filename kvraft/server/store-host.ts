@@ -57,7 +57,7 @@ import { HAS_STREAMS, hasStreamKind, type StreamQuery } from "../stream-protocol
 
 /**
  * An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in
- * service/client/batcher.ts.
+ * service/client/attempt-timeout.ts.
  */
 const IDLE_POLL_MS = 2000;
 /** The history from a snapshot is decoded this long after a start, so that a short-lived program never pays for it. */

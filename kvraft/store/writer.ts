@@ -10,9 +10,9 @@
 //     writes/item-writes.ts     checks the limits, and changes a key
 //     writes/revision.ts        numbers the changes, and can undo them
 //
-// An Append goes `applyQuickly` -> `KeyCommands.apply` -> `ItemWrites.append`. Its result goes back to the client's
-// session, which caches it for retries. On the leader, service/server/waiters.ts also hands it to the waiting RPC,
-// whose reply resolves the Clerk's promise.
+// An Append goes `applyQuickly` -> `KeyCommands.apply` -> `ItemWrites.append` (or `put`, for a new key). Its result
+// goes back to the client's session, which caches it for retries. On the leader, service/server/waiters.ts also hands
+// it to the waiting RPC, whose reply resolves the Clerk's promise.
 //
 // Every replica must get the same result. So a result depends only on the keyspace and the `WriteContext`, and never on
 // the history, in which replicas may differ. A write that the store cannot take has a `Refusal` as its result.

@@ -1,5 +1,5 @@
 // Plugs Raft's rules into the core that Raft and Multi-Paxos share (consensus/core/server-core.ts). The table below
-// names the function that handles each message and each timer.
+// names the function that handles each message and each timer. A command goes on to leader.ts.
 
 import { ServerCore, type CoreOptions, type Protocol } from "../../consensus/core/index.js";
 import { campaignSoonIfAhead } from "./deferred-replication.js";

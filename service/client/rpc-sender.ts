@@ -5,7 +5,7 @@
 // takes 1.5 s, the first attempt times out after 1 s, and the reply to its copy finishes the second attempt.
 //
 // The RPC travels through labrpc/call.ts or TCP, and arrives in service/server/handlers.ts. A reply is an array
-// whose first element is its status.
+// whose first element is its status. It goes back to command-sender.ts or query-sender.ts, which ends the calls.
 
 import { Internal, MIN_BYTES_PER_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { slowLinkOf, type CallHint, type ClientEnd } from "../../labrpc/internal.js";

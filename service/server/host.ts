@@ -1,5 +1,6 @@
 // The hooks through which a particular service, such as the key/value store, takes part in handling requests on the
-// leader. handlers.ts calls them for commands, and queries.ts for queries.
+// leader. handlers.ts calls them for commands, and queries.ts for queries. The store's host is
+// kvraft/server/store-host.ts.
 
 import { decode, encode } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";

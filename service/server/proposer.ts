@@ -1,6 +1,6 @@
 // The service's access to the log on the leader: it proposes entries through `Rsm.submit` (rsm.ts), and turns their
 // outcomes into replies for handlers.ts. An entry whose outcome is unknown gives the reply "retry", never a failure,
-// because the next leader may still commit it.
+// because the next leader may still commit it. A read only passes through here, on its way to `Rsm.read`.
 //
 // Before a client's entry, the leader may have to propose a *settings entry*, which records the size limits of the
 // state, and the *log time*. The log time is a clock that all replicas read from the log, so that they agree on which

@@ -13,7 +13,7 @@ const readLinked = (page: string, link: string): string => readText(posix.join(p
 
 function declarationOf(name: string): RegExp {
   const topLevel = `^(export )?(abstract )?(function|class|interface|const|type) ${name}\\b`;
-  const member = `^  (protected |get |async |readonly )?${name}(\\??: | = |\\(.*\\): )`;
+  const member = `^  (protected |get |async |readonly )?${name}(\\??: | = |(<.*>)?\\(.*\\): )`;
   return new RegExp(`${topLevel}|${member}`, "m");
 }
 
@@ -52,13 +52,17 @@ test.each([
 describe("the tour", () => {
   const text = readText(TOUR);
 
-  const way = [...text.matchAll(/^\d+\. .*?\]\(\.\.\/\.\.\/([^)]+)\)/gm)].map(([, file]) => file);
+  const wayIn = (section) => [...section.matchAll(/^\d+\. .*?\]\(\.\.\/\.\.\/([^)]+)\)/gm)].map(([, file]) => file);
+  const [way, wayOfGet] = text.split("### A Get").map(wayIn);
 
-  test("leads from the Clerk to the store through files whose opening comments each name the next", () => {
-    expect(way).toEqual(expect.arrayContaining(["kvraft/client/clerk.ts", "kvraft/store/writer.ts"]));
-    for (const [i, next] of way.slice(1).entries()) {
-      const [opening] = /^(\/\/.*\n)*/.exec(readText(way[i]));
-      expect(opening.match(/[\w-]+\.ts\b/g), way[i]).toContain(posix.basename(next));
+  test.each([
+    ["an Append", way, ["kvraft/client/clerk.ts", "kvraft/store/writer.ts"]],
+    ["a Get", wayOfGet, ["service/server/queries.ts", "consensus/read-calls.ts"]],
+  ])("follows %s through files whose opening comments each name the next", (_, files, landmarks) => {
+    expect(files).toEqual(expect.arrayContaining(landmarks));
+    for (const [i, next] of files.slice(1).entries()) {
+      const [opening] = /^(\/\/.*\n)*/.exec(readText(files[i]));
+      expect(opening.match(/[\w-]+\.ts\b/g), files[i]).toContain(posix.basename(next));
     }
   });
 

@@ -2,7 +2,7 @@
 //
 // A put or an append checks the store's limits first, then records the old item in the undo log, and only then changes
 // the keyspace. So if it is refused, it has changed nothing. The caller has already looked the key up, and passes
-// `item`.
+// `item`. The result returns through ../writer.ts.
 //
 // A key's *version* rises by one with each write. A new key starts above the version of every key that was ever
 // deleted, so that a client cannot mistake a recreated key for the one that it has read.

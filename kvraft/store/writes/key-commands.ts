@@ -1,4 +1,5 @@
-// What each of the Clerk's writes of one key means: put, putIf, append, delete, increment and touch.
+// What each of the Clerk's writes of one key means: put, putIf, append, delete, increment and touch. item-writes.ts
+// then makes the change.
 //
 // None of them pauses. That is possible because their work is bounded by their own size, unless the store is full of
 // garbage that must be collected to find out whether the write fits. `makeRoom` does that beforehand, with pauses.
