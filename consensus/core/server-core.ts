@@ -1,7 +1,7 @@
 // The part of a core (a consensus algorithm's logic, without I/O) that Raft and Multi-Paxos share. Time and randomness
 // are among its inputs, so the same inputs give the same effects. Raft's own rules are plugged in by raft/core/core.ts;
-// for a command, read raft/core/leader.ts next: `propose` calls its `append`, and `flush` its `sendAppends`. For a
-// read, go on to leader-reads.ts.
+// for a command, read raft/core/leader.ts next: `propose` calls its `append`, and `flush` its `sendAppends` (as
+// `replicate`). For a read, go on to leader-reads.ts.
 //
 // The driver (../driver.ts) calls the core, and performs the effects that it queues: disk writes, messages and
 // notifications. `ReplicaCore` in types.ts documents the public methods. Members with a key like `[Internal.suspend]`

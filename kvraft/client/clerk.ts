@@ -7,6 +7,8 @@
 // Invariant: a call takes its place in the order of its key before its first await. So a program can overlap calls and
 // still rely on their order.
 //
+// `#method` wraps each method, so that core.ts's `dispatch` traces the call and checks its options first.
+//
 // To trace an Append, read `append` and `#write`. To trace a Get, read `get` and `#read`. Both hand their request to
 // calls.ts, which passes it to service/client/client.ts for batching, retries and sessions.
 
@@ -63,6 +65,7 @@ export class KVClerk implements Clerk {
   // ---- Writes of one key --------------------------------------------------------------------------------------------
 
   append = this.#method("append", async (key, value, options) => {
+    // Like a key, and unlike the value of a put, it must be text.
     checkKey(value, "value");
     await this.#write("append", [OpKind.append, key, value], options);
   });

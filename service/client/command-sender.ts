@@ -1,5 +1,5 @@
 // Makes one attempt of a request with commands: numbers them in the session (session.ts), sends them, and ends their
-// calls with the results. The session's numbers make a repeated attempt safe.
+// calls with the results (call.ts). The session's numbers make a repeated attempt safe.
 //
 // A command's usual way is `attempt`, `#sendCommands` and `#sendUnpipelined`, and then rpc-sender.ts. If round trips
 // are long, pipeline.ts sends requests before their turn. Their replies are still handled here, one after another.
