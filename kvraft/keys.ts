@@ -64,7 +64,8 @@ export function toByteString(text: string): ByteString {
  */
 export function fromByteString(key: ByteString): string {
   if (isAscii(key)) return key;
-  const bytes = unshiftedBytesOf(key);
+  // Latin-1 keeps only the low byte, which undoes any shift.
+  const bytes = Buffer.from(key, "latin1");
   // Cluster version 1 has no escapes, so its keys are plain UTF-8.
   if (isVersion1Key(key)) return bytes.toString();
   // Plain decoding would turn these bytes into an escape character, which may name a different key.
@@ -113,9 +114,4 @@ export function dependsOnOrder(text: string): boolean {
 /** Whether a stored key has shifted bytes, and so has a form that only cluster version 1 uses. */
 export function isVersion1Key(key: string): boolean {
   return SHIFTED_BYTE.test(key);
-}
-
-/** Returns the bytes of a stored key of either version. Latin-1 keeps only the low byte, which undoes any shift. */
-export function unshiftedBytesOf(key: string): Buffer {
-  return Buffer.from(key, "latin1");
 }

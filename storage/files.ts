@@ -4,7 +4,7 @@
 import type { Disk, DiskFile } from "../runtime/index.js";
 import * as retrying from "../runtime/retrying-fs.js";
 import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
-import { parseNames, TEMPORARY } from "./format.js";
+import { parseNames, TEMPORARY } from "./file-names.js";
 
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;

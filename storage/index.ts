@@ -14,7 +14,7 @@ export { isOutOfInodes } from "./directory/diagnosis.js";
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./recovery/deferred.js";
 export { CHUNK_BYTES, coalesce, Directory, KEPT_PREFIX, NewFile, writeAll } from "./files.js";
-export { parseNames } from "./format.js";
+export { parseNames } from "./file-names.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./recovery/inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";

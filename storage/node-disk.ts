@@ -11,7 +11,7 @@ import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
 import type { OnWait } from "./directory/doubtful-locks.js";
-import { TEMPORARY } from "./format.js";
+import { TEMPORARY } from "./file-names.js";
 import { isTakenOver } from "./directory/lock-record.js";
 import { freeBytesOf } from "./directory/free-space.js";
 

@@ -6,7 +6,7 @@ import type { DiskFile } from "../runtime/index.js";
 import { CorruptLogError, FormatTooNewError, isUnreadable } from "./errors.js";
 import { CHUNK_BYTES, type Directory } from "./files.js";
 import { checksum, decodeFrame, decodeHeader, FRAME_HEADER_BYTES, frameBytes, HEADER_BYTES } from "./format.js";
-import { segmentName, snapshotName } from "./format.js";
+import { segmentName, snapshotName } from "./file-names.js";
 import { readAt } from "./snapshots/snapshot-file.js";
 import { checkSnapshot, type Snapshots } from "./snapshots/snapshots.js";
 import type { Segment, Wal } from "./log/wal.js";

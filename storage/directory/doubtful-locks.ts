@@ -14,7 +14,7 @@ import { DirectoryLockedError, emitWarning, realRuntime } from "../../runtime/in
 import * as retrying from "../../runtime/retrying-fs.js";
 import { diagnose } from "./diagnosis.js";
 import { DiskFailedError, isAbsence, isDiskFull, noteDiagnosis } from "../errors.js";
-import { parseNames, TAKEOVER } from "../format.js";
+import { parseNames, TAKEOVER } from "../file-names.js";
 import { ANSWER_MS, createExclusively, namesIn, ownLockNames, PLAIN_FILE, removeAll } from "./lock-record.js";
 import { mustAsk, parseMount, placeOf } from "./lock-rule.js";
 

@@ -4,7 +4,7 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 
-import { parseNames } from "../format.js";
+import { parseNames } from "../file-names.js";
 
 const NODE_DIRECTORY = /^node-\d+$/;
 

@@ -5,7 +5,8 @@
 import { ChunkedArray } from "../../runtime/index.js";
 import { CorruptLogError, isUnreadable } from "../errors.js";
 import type { Directory } from "../files.js";
-import { decodeFrame, segmentName } from "../format.js";
+import { segmentName } from "../file-names.js";
+import { decodeFrame } from "../format.js";
 import { decodeRecord } from "./records.js";
 import { readAt } from "../snapshots/snapshot-file.js";
 import type { Checksum, Row, StorageWrite } from "../types.js";

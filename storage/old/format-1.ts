@@ -4,7 +4,8 @@
 import { SnapshotBlob, decode } from "../../runtime/index.js";
 import { CorruptLogError } from "../errors.js";
 import type { Directory } from "../files.js";
-import { checksum, oldSnapshotName, versionOf } from "../format.js";
+import { oldSnapshotName } from "../file-names.js";
+import { checksum, versionOf } from "../format.js";
 import { parseFrame } from "../log/replay.js";
 import type { Survey } from "../recovery/survey.js";
 import type { Row, StoredSnapshot, StoredState } from "../types.js";

@@ -11,7 +11,7 @@ import { KvraftError } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
 import { CorruptLogError, isUnreadable } from "../errors.js";
 import type { Directory } from "../files.js";
-import { parseNames, segmentName, snapshotName, type Names } from "../format.js";
+import { parseNames, segmentName, snapshotName, type Names } from "../file-names.js";
 import type { Checksum, PagingOptions, StoredSnapshot, StoredState } from "../types.js";
 import { LogReader } from "../log/log-reader.js";
 import { PagedReplay } from "../log/paged-replay.js";

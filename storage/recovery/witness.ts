@@ -10,7 +10,7 @@ import { Internal, type KvraftError } from "../../runtime/index.js";
 import type { LogWitness, Witnessed } from "../durable-storage.js";
 import { CorruptLogError, MissingLogError } from "../errors.js";
 import type { Directory } from "../files.js";
-import { segmentName } from "../format.js";
+import { segmentName } from "../file-names.js";
 import { termIn } from "../types.js";
 import type { Survey } from "./survey.js";
 

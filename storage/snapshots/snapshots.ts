@@ -15,15 +15,8 @@
 import { assert, SnapshotBlob, decode, encode, type DiskFile } from "../../runtime/index.js";
 import { CorruptLogError } from "../errors.js";
 import { NewFile, CHUNK_BYTES, type Directory } from "../files.js";
-import {
-  checksum,
-  decodeFrame,
-  decodeHeader,
-  encodeFrames,
-  encodeHeader,
-  HEADER_BYTES,
-  snapshotName,
-} from "../format.js";
+import { snapshotName } from "../file-names.js";
+import { checksum, decodeFrame, decodeHeader, encodeFrames, encodeHeader, HEADER_BYTES } from "../format.js";
 import type { IncomingChunk } from "../paging.js";
 import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "../types.js";

@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 
 import { sleepOn, SnapshotBlob, type Disk, type Runtime } from "../../runtime/index.js";
 import { simulate, SimDisk } from "../../sim/index.js";
-import { segmentName, snapshotName } from "../../storage/format.js";
+import { segmentName, snapshotName } from "../../storage/file-names.js";
 import { NO_CHANGE, openStorage, type DurableStorage, type StorageWrite } from "../../storage/index.js";
 import { pretendPlatform } from "../harness/platform.js";
 import { SEED } from "../harness/runner/depth.js";

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { segmentName } from "../../storage/format.js";
+import { segmentName } from "../../storage/file-names.js";
 import { formatInspection, inspect } from "../../storage/index.js";
 import { change, inWorld, save, snapshotAt, texts, write, type World } from "./world.js";
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
-import { segmentName } from "../../storage/format.js";
+import { segmentName } from "../../storage/file-names.js";
 import { FileWatch, nodeDisk, openStorage } from "../../storage/index.js";
 import { scratch } from "../harness/process/nodes.js";
 import { save, texts, write } from "./world.js";

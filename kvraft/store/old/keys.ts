@@ -12,7 +12,7 @@
 // and history.
 
 import type { ByteString } from "../../etcd-commands.js";
-import { ESCAPE_START, fromByteString, isAscii, toByteString, unshiftedBytesOf, utf8Of } from "../../keys.js";
+import { ESCAPE_START, fromByteString, isAscii, toByteString, utf8Of } from "../../keys.js";
 
 const BYTES_TO_SHIFT = /[\xee\xef]|(?<=\xf4\x8f[\xba\xbb])[\x80-\xbf]/g;
 
@@ -26,5 +26,6 @@ export function toVersion1Key(text: string): string {
 export function upgradedKey(key: string): ByteString {
   // The key keeps its text. But in version 2, an escape character in that text may stand for a single byte.
   if (ESCAPE_START.test(key)) return toByteString(fromByteString(key));
-  return unshiftedBytesOf(key).toString("latin1");
+  // Latin-1 keeps only the low byte of each character.
+  return Buffer.from(key, "latin1").toString("latin1");
 }

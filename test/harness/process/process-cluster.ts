@@ -7,7 +7,7 @@ import type { Links } from "./links.js";
 import { concatBytes } from "../../../runtime/index.js";
 import { connect, type GroupStatus, type KvClient, type NodeConfig } from "../../../server/index.js";
 import { Directory } from "../../../storage/files.js";
-import { parseNames } from "../../../storage/format.js";
+import { parseNames } from "../../../storage/file-names.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { openSnapshot } from "../../../storage/snapshots/snapshots.js";
 import { LocalCluster, until as poll, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
