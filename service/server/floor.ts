@@ -32,7 +32,7 @@ export class Floor {
     return held;
   }
 
-  /** Call it after entries were applied, and after a change of leadership. */
+  /** Call it after entries were applied, after a restore, and after a change of leadership. */
   update(): void {
     if (this.#held === null || this.#isHolding) return;
     this.#held = null;
