@@ -291,6 +291,12 @@ export const EXEMPT: readonly string[] = [
   "SortedList.add",
   "SortedList.delete",
   "CallOwner.moveTo",
+  "BatcherPool.freeIfLongPoll",
+  "Session.assignNumbers",
+  "Session.hasHighestNumbers",
+  // Only kvraft's own clients pass these, and the published types leave them out.
+  "new Client 2",
+  "PendingWork.accepts",
   // unstorage passes the options of all drivers to each.
   "KvraftDriver.setItem",
   "KvraftDriver.setItemRaw",

@@ -37,7 +37,7 @@ export const electionMutants: readonly Mutant[] = [
       [
         "raft/core/state.ts",
         "super(options,",
-        "super({ ...options, stored: { ...options.stored, head: [entryOf(rows.at(-1) ?? [0, 0, new Uint8Array(0)]).term, null] } },",
+        "super({ ...options, stored: { ...options.stored, hardState: [entryOf(entries.at(-1) ?? [0, 0, new Uint8Array(0)]).term, null] } },",
       ],
     ],
     scripts: elections,
