@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
+import { coreOf, QueryKind } from "../../kvraft/internal.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import type { GroupWatcher } from "../../server/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
@@ -100,6 +101,19 @@ describe("a waiting watch delivers nothing after its permission has ended", () =
       { settings: { engine } },
     ),
   );
+
+  test("nor does a watch without a stream, which is a long poll", () =>
+    withNodes(async (cluster) => {
+      const { owner, secret } = await withUser(cluster);
+      const { clerk } = cluster.connect({ secret });
+      const { revision } = await clerk.list("payroll/");
+      const poll = coreOf(clerk).client.query([QueryKind.changes, "payroll/", revision + 1], { longPoll: true });
+      const outcome = poll.catch((error: unknown) => error);
+      await cluster.runtime.clock.sleep(500);
+      await owner.users.set("web", { read: ["app/"] });
+      await owner.clerk.put("payroll/boss", "newer secret");
+      expect(await outcome).toMatchObject(DENIED);
+    }));
 });
 
 describe("a user waits while the nodes catch up, and is not refused", () => {
