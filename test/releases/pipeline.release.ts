@@ -3,13 +3,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { connect } from "../../server/index.js";
-import { Pipeline } from "../../service/client/pipeline.js";
 import { MAX_REQUEST_BYTES, SendWindow } from "../../service/client/send-window.js";
+import { spyOnPipelining } from "../harness/pipelining.js";
 import { LIMIT, makeLeader, MixedCluster } from "./cluster.js";
 
 test("a node of the latest release applies pipelined writes, and takes over from a leader that has some in flight", async () => {
   vi.spyOn(SendWindow.prototype, "isLinkLong", "get").mockReturnValue(true);
-  const pushed = vi.spyOn(Pipeline.prototype, "push");
+  const pipelined = spyOnPipelining();
   onTestFinished(() => void vi.restoreAllMocks());
   const cluster = await MixedCluster.halfUpgraded();
   await using client = connect({ nodes: cluster.nodes });
@@ -23,7 +23,7 @@ test("a node of the latest release applies pipelined writes, and takes over from
   };
   burst();
   await Promise.all(puts);
-  expect(pushed).toHaveBeenCalled();
+  expect(pipelined).toHaveBeenCalled();
   const bursts = Array.from({ length: 10 }, (_, i) => sleep(5 * i).then(burst));
   await Promise.all([...bursts, makeLeader(client, 2)]);
   burst();

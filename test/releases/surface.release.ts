@@ -15,10 +15,11 @@ const ANNOUNCED: readonly string[] = [
   "export: function inspect of kvraft/server",
   // The tour links to this class's source, and no page imports it.
   "export: function KvStore of kvraft/kvraft",
-  // No page names these errors or their codes.
-  ...["BadMessageError", "ForwardedError", "InspectorMissingError", "RecordError", "RefusedMessageError"].flatMap(
-    (name) => [`error class: ${name}`, `base class: ${name} extends KvraftError`],
-  ),
+  // No page names these classes.
+  ...["BadMessage", "Forwarded", "InspectorMissing", "LostAnswer", "Record", "RefusedMessage"].flatMap((name) => [
+    `error class: ${name}Error`,
+    `base class: ${name}Error extends KvraftError`,
+  ]),
   // These were deprecated.
   ...["serve --timeout", "serve --learning-interval", "serve --follower-rest", "check --timeout-ms"].map(
     (flag) => `flag: kvraft ${flag} <value>`,

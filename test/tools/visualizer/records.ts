@@ -8,7 +8,7 @@ import type { Edit } from "./bundles.js";
 export const STALE_READS: readonly Edit[] = [
   [
     "service/server/rsm.ts",
-    "    if (this.#rebuild === null) await this.log.readBarrier(options);",
+    "    if (!this.rebuild.isActive) await this.log.readBarrier(options);",
     "    void options;",
   ],
 ];

@@ -8,6 +8,7 @@ import { findingsOf } from "../../../../server/monitoring/findings.js";
 import { checkReadiness } from "../../../../server/monitoring/readiness.js";
 import { Peers } from "../../../../server/peers/peers.js";
 import { SplitWatch } from "../../../../server/peers/split-watch.js";
+import { AddressKeeper } from "../../../../server/shard-duties/address-keeper.js";
 import { Diagnoser } from "../../../../tools/cli/cluster/status-report.js";
 import { beginWithMajority } from "../../../harness/old-founders.js";
 import { collect } from "../../../harness/sim/restores.js";
@@ -214,7 +215,9 @@ describe("the lost majority returns", () => {
         expect.stringContaining(`shard group west: ${SPLIT}: ${sides(nodes, [4], [5, 6])}`),
       ]);
 
-      // The old map has the addresses of both sides of each group.
+      // The old map has the addresses of both sides of each group, until its leader replaces them with those of one.
+      const keeper = vi.spyOn(AddressKeeper.prototype, "run").mockResolvedValue();
+      onTestFinished(() => keeper.mockRestore());
       await nodes.stop(7);
       await nodes.start([7]);
       const { client, warnings } = connect(nodes, [7]);

@@ -8,7 +8,7 @@ import type { Clerk } from "../../../../kvraft/index.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { openStore } from "../../../../server/index.js";
 import { GroupSpace } from "../../../../server/space/group-space.js";
-import { Pipeline } from "../../../../service/client/pipeline.js";
+import { spyOnPipelining } from "../../../harness/pipelining.js";
 import { simulate } from "../../../../sim/index.js";
 import { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../../transport/index.js";
@@ -87,7 +87,7 @@ test.each(ENGINE_NAMES.flatMap((engine) => [1, 3].map((nodes) => ({ engine, node
   "pipelined writes apply once and in order if nodes crash during early snapshots ($engine, nodes: $nodes)",
   ({ engine, nodes }) =>
     forSeeds(byDepth(1, 10), async (runtime) => {
-      using pipelined = vi.spyOn(Pipeline.prototype, "push");
+      const pipelined = spyOnPipelining();
       const net = await NodeCluster.start(runtime, {
         nodes,
         conditions: { delayMs: [5, 15], loss: 0.02 },
