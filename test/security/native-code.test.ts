@@ -1,3 +1,6 @@
+// Options of its own give this file a worker of its own, in which no other test has loaded the addon.
+// @vitest-environment-options { "isAlone": true }
+
 import { createRequire } from "node:module";
 
 import { expect, test } from "vitest";

@@ -5,7 +5,7 @@ import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } fro
 import { dirname, join, relative } from "node:path";
 import { brotliCompressSync, brotliDecompressSync, constants } from "node:zlib";
 
-import { Packr } from "msgpackr/pack";
+import { Packr } from "msgpackr";
 
 import type { NodeAddress, NodeOptions } from "../../server/index.js";
 import { RELEASES, type Release } from "../../tools/launcher/index.js";
