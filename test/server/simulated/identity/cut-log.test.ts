@@ -86,10 +86,16 @@ test(
   }),
 );
 
+/** Returns a node that leads no group. A leader's stop would first wait for its handover, which needs the disk. */
+async function pureFollower(cluster, leader) {
+  const usersLeader = await cluster.leader("users");
+  return cluster.ids.find((id) => id !== leader && id !== usersLeader.id);
+}
+
 test(
   "a stop ends in time on a disk that stalls while the log is idle, and the node starts again",
   nodeStory(async (cluster, leader) => {
-    const id = (leader % 3) + 1;
+    const id = await pureFollower(cluster, leader);
     const { clock } = cluster.runtime;
     await clock.sleep(2000);
     const stoppedAt = clock.now();
@@ -124,7 +130,7 @@ test.each([600, 2000, 4000])("a stop succeeds on a disk whose syncs take %i ms",
 test(
   "a stop ends in time on a disk that stalls after a slow sync, and the node starts again",
   nodeStory(async (cluster, leader, clerk) => {
-    const id = (leader % 3) + 1;
+    const id = await pureFollower(cluster, leader);
     const { clock } = cluster.runtime;
     const { timing } = cluster.machine(id);
     timing.extraSyncMs = 600;
