@@ -89,7 +89,7 @@ export function isWatchOrJob(facts: CallFacts): boolean {
 }
 
 /**
- * Who makes a call. Each caller has its own instance of the Clerk's class, and all three share one core.
+ * The origin of a call. Each origin has its own instance of the Clerk's class, and all three share one core.
  * - "program": the user's code.
  * - "internal": a lock, a job or another part of the Clerk.
  * - "keptOpen": an operation that `close` waits for, such as a session store's save (`keepOpen` in core.ts).

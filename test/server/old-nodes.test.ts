@@ -1,4 +1,4 @@
-// What the operator's calls make of the statuses of older releases.
+// How the operator's calls handle the statuses of older releases.
 
 import { expect, test } from "vitest";
 
