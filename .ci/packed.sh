@@ -66,12 +66,11 @@ in_runners() { in_folder runners "$@"; }
 # This project has no "type" and no configuration, as a new CommonJS application has none.
 install_runners() { cp -R "$top/test/package/runners" "$scratch/" && add_package runners; }
 
-# An install in this folder must have printed no warning about scripts, and brought no library that the build has inlined.
+# An install in this folder must have printed no warning about scripts or deprecated packages, and brought only the
+# packages that pin_dependencies has named.
 is_quiet_install() { # LOG
-  local installed
-  installed=$(cd node_modules && echo *)
-  echo "installed: $installed"
-  lacks scripts "$1" && [ "$installed" = "edn-data kvraft long protobufjs" ]
+  lacks scripts "$1" && lacks deprecated "$1" &&
+    diff <(LC_ALL=C ls node_modules) <(node -p '["kvraft", ...Object.keys(require("./package.json").overrides)].sort().join("\n")')
 }
 
 installs_quietly() {

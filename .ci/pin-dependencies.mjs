@@ -7,9 +7,13 @@ import { join } from "node:path";
 const [folder, manager] = process.argv.slice(2);
 const readJson = (path) => JSON.parse(readFileSync(path, "utf8"));
 
+// A pin applies to the whole project, so a package that the project locks itself keeps that version.
+const bunLock = existsSync(join(folder, "bun.lock")) ? readFileSync(join(folder, "bun.lock"), "utf8") : "";
+
 const pins = Object.entries(readJson(new URL("../package-lock.json", import.meta.url)).packages)
   .filter(([path, { dev }]) => path !== "" && !dev)
-  .map(([path, { version }]) => [path.replace("node_modules/", ""), version]);
+  .map(([path, { version }]) => [path.replace("node_modules/", ""), version])
+  .filter(([name]) => !bunLock.includes(`["${name}@`));
 
 if (manager === "pnpm") {
   const lines = pins.map(([name, version]) => `  "${name}": ${version}\n`);

@@ -3,21 +3,10 @@
 import { readFileSync } from "node:fs";
 
 /** The libraries that the build copies into the bundles. Users do not install them. */
-export const INLINED = [
-  "@exodus/bytes",
-  "acorn",
-  "cjs-module-lexer",
-  "commander",
-  "cross-spawn",
-  "import-meta-resolve",
-  "jsonc-parser",
-  "msgpackr",
-  "nanotar",
-  "open",
-  "p-retry",
-  "prom-client",
-  "sucrase",
-];
+export const INLINED = ["@exodus/bytes", "commander", "jsonc-parser", "msgpackr", "prom-client", "sucrase"];
+
+/** These dependencies are only ES modules, which Jest cannot load, so the CommonJS build has copies of them. */
+export const INLINED_IN_COMMONJS = ["import-meta-resolve", "p-retry"];
 
 /** The modules that start a process or a thread, by the name of their bundle. A worker is found by its file name. */
 export const PROGRAMS = {

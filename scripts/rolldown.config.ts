@@ -1,12 +1,5 @@
 // The bundler's configuration, which build.mjs runs: two web pages (the visualizer and a node's status page), the ES
 // chunks, and the library as CommonJS. See docs/develop/package.md.
-//
-// Two of the libraries that are copied into the bundles must not be shared with the application. msgpackr has one table
-// of extensions, so an application's extension could otherwise change what kvraft writes. p-retry reads the real clock,
-// which the build removes.
-//
-// prom-client 15 is deprecated, but its successor needs Node 22. The copy has only three metric types and the registry,
-// which read no network input. Switch when kvraft drops Node 20, or if an advisory names those parts.
 
 import { readFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
@@ -16,8 +9,7 @@ import { fileURLToPath } from "node:url";
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
 
 import { licensesOf } from "./notices.mjs";
-import { entryPoints, PROGRAMS } from "./package-layout.mjs";
-import { rewrite } from "./rewrite.js";
+import { entryPoints, INLINED_IN_COMMONJS, PROGRAMS } from "./package-layout.mjs";
 
 /** Paths are compared with forward slashes, which Windows accepts too. */
 const slashed = (path: string): string => path.replaceAll("\\", "/");
@@ -144,11 +136,6 @@ const requireTypes: Plugin = {
   },
 };
 
-/** p-retry reads the real clock, which a simulation forbids, for its maxRetryTime option. That option is never set. */
-const withoutClock = rewrite("without-clock", (code, path) =>
-  path.includes("/node_modules/p-retry/") ? code.replaceAll("performance.now()", "0") : code,
-);
-
 const IMPORT = /^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from ["'](node:[\w/]+)["'];?$/gm;
 const REQUIRE = /\brequire\(["']([\w:/]+)["']\)/g;
 
@@ -156,29 +143,31 @@ const REQUIRE = /\brequire\(["']([\w:/]+)["']\)/g;
  * Takes Node's modules from `process.getBuiltinModule`. An `import` would also evaluate each of their lazy exports, and
  * a library's `require` would throw in an application that is bundled as an ES module.
  */
-const builtins = rewrite("builtins", (code) =>
-  code
-    .replaceAll(REQUIRE, (call, id: string) => (isBuiltin(id) ? `globalThis.process.getBuiltinModule("${id}")` : call))
-    .replaceAll(IMPORT, (_line, names: string, whole: string | undefined, id: string) => {
-      if (whole === "process") return "";
-      return `const ${whole ?? `{${names.replaceAll(" as ", ": ")}}`} = process.getBuiltinModule("${id}");`;
-    }),
-);
+const builtins = {
+  name: "builtins",
+  transform: (code: string): string =>
+    code
+      .replaceAll(REQUIRE, (call, id: string) =>
+        isBuiltin(id) ? `globalThis.process.getBuiltinModule("${id}")` : call,
+      )
+      .replaceAll(IMPORT, (_line, names: string, whole: string | undefined, id: string) => {
+        if (whole === "process") return "";
+        return `const ${whole ?? `{${names.replaceAll(" as ", ": ")}}`} = process.getBuiltinModule("${id}");`;
+      }),
+} satisfies Plugin;
 
-const DEPENDENCIES = /^(edn-data|protobufjs)\b/;
-/**
- * The simulator's `cluster.run` parses a user's program with these two. They are large, so the ES chunks share the
- * CommonJS copies.
- */
-const PARSERS = { acorn: "../cjs/acorn.cjs", sucrase: "../cjs/sucrase.cjs" };
+const manifest = JSON.parse(readFileSync(`${root}package.json`, "utf8")) as { dependencies: Record<string, string> };
+const DEPENDENCIES = Object.keys(manifest.dependencies);
+
+/** Matches an import of one of these packages, or of a file in it. */
+const importOf = (names: readonly string[]): RegExp => new RegExp(`^(${names.join("|")})(/|$)`);
 
 const forNode = {
   platform: "node",
   logLevel: "silent",
   // The main file of jsonc-parser hides its imports from a bundler.
   resolve: { mainFields: ["module", "main"] },
-  external: DEPENDENCIES,
-  plugins: [builtins, withoutClock],
+  plugins: [builtins],
 } satisfies InputOptions;
 
 /**
@@ -221,15 +210,17 @@ function chunksIn(format: "esm" | "cjs", extension: string): OutputOptions {
 const esm = defineConfig({
   ...forNode,
   input: { ...entryPoints(), ...PROGRAMS },
-  external: [DEPENDENCIES, ...Object.keys(PARSERS)],
+  external: [importOf(DEPENDENCIES), "sucrase"],
   optimization: { inlineConst: false },
-  output: { ...chunksIn("esm", "js"), paths: PARSERS },
+  // sucrase is large, so the ES chunks share the CommonJS copy.
+  output: { ...chunksIn("esm", "js"), paths: { sucrase: "../cjs/sucrase.cjs" } },
 });
 
 /** The import paths for a loader such as Jest's, which runs `import()` only with a flag. */
 const cjs = defineConfig({
   ...forNode,
-  input: { ...entryPoints(), acorn: "acorn", sucrase: "sucrase" },
+  input: { ...entryPoints(), sucrase: "sucrase" },
+  external: importOf(DEPENDENCIES.filter((name) => !INLINED_IN_COMMONJS.includes(name))),
   output: {
     ...chunksIn("cjs", "cjs"),
     exports: "named",

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 
 import { isFakeTimer, REAL_FUNCTION, realFunction } from "../../runtime/index.js";
 import { SimulationGuardError } from "../errors.js";
-import { callerOf, isCalledByErrorHandler, TEST_RUNNER, type AnyFunction } from "./callers.js";
+import { callerOf, fileOf, framesBelow, isCalledByErrorHandler, TEST_RUNNER, type AnyFunction } from "./callers.js";
 import { Patch } from "./patch.js";
 import { getRunning, runningScopes, type GuardedRun } from "./running.js";
 import { CLOCK_ADVICE, GLOBAL_FUNCTIONS, USE_REAL, type GlobalFunction } from "./table.js";
@@ -22,10 +22,16 @@ type Callable = (...args: unknown[]) => unknown;
  */
 const IS_VIRTUAL = Symbol.for("kvraft.isVirtual");
 
-/**
- * p-retry reads the clock even if it has no time limit, so strict mode gives it the virtual time instead of an error.
- */
 const P_RETRY = /[\\/]node_modules[\\/]p-retry[\\/]/;
+
+/**
+ * Whether p-retry has called `stub`. It reads the clock even if it has no time limit, as in the Clerk's retries. In a
+ * bundle, such as kvraft's CommonJS build, only the name of its function identifies it.
+ */
+function isCalledByPRetry(stub: AnyFunction): boolean {
+  const [frame] = framesBelow(stub, 1);
+  return frame !== undefined && (frame.getFunctionName() === "pRetry" || P_RETRY.test(fileOf(frame)));
+}
 
 /** Throws strict mode's error for a call of the global `name`. */
 function refuse(run: GuardedRun, name: string, advice: string): never {
@@ -40,10 +46,9 @@ function refuse(run: GuardedRun, name: string, advice: string): never {
  */
 export function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Patch {
   const serveStrictly = (run: GuardedRun, advice: string): unknown => {
-    const caller = callerOf(stub);
-    if (holder === performance && P_RETRY.test(caller)) return run.clock.now();
+    if (holder === performance && isCalledByPRetry(stub)) return run.clock.now();
     // Node's own handler of uncaught exceptions calls `setImmediate`, and the process would exit if that threw.
-    if (TEST_RUNNER.test(caller) || isCalledByErrorHandler(stub)) return USE_REAL;
+    if (TEST_RUNNER.test(callerOf(stub)) || isCalledByErrorHandler(stub)) return USE_REAL;
     return refuse(run, name, advice);
   };
 

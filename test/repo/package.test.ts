@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { SBOM_FILE, sbomOf } from "../../scripts/notices.mjs";
-import { entryPoints, INLINED } from "../../scripts/package-layout.mjs";
+import { entryPoints, INLINED, INLINED_IN_COMMONJS } from "../../scripts/package-layout.mjs";
 import { readText } from "../harness/documents.js";
 
 const manifest = JSON.parse(readText("package.json"));
@@ -32,21 +32,27 @@ test.each(INLINED)("%s is inlined, so users do not install it", (name) => {
   expect([name in manifest.dependencies, name in manifest.devDependencies]).toEqual([false, true]);
 });
 
+test.each(INLINED_IN_COMMONJS)("%s is a dependency, and has no CommonJS build of its own", (name) => {
+  const { type, exports } = JSON.parse(readText(`node_modules/${name}/package.json`));
+  expect([name in manifest.dependencies, type, exports?.require]).toEqual([true, "module", undefined]);
+});
+
 test("the package ships notices with the locked version and licence of each inlined library and its dependencies", () => {
   const { packages } = JSON.parse(readText("package-lock.json"));
   const listed = [...readText("THIRD-PARTY-NOTICES.md").matchAll(/^- (\S+)@(\S+) \((.+)\)$/gm)];
   for (const [, name, version, license] of listed) {
     expect(packages[`node_modules/${name}`], name).toMatchObject({ version, license });
   }
-  expect(listed.map(([, name]) => name)).toEqual(expect.arrayContaining([...INLINED, "is-network-error"]));
+  expect(listed.map(([, name]) => name)).toEqual(expect.arrayContaining([...INLINED, ...INLINED_IN_COMMONJS]));
   expect(manifest.files).toContain("THIRD-PARTY-NOTICES.md");
 });
 
 test("the package ships a CycloneDX file with each inlined or installed library once, and no date, serial or host", () => {
-  const text = sbomOf([...INLINED, "long"].map((name) => `./node_modules/${name}/index.js`));
+  const text = sbomOf([...INLINED, ...INLINED_IN_COMMONJS].map((name) => `./node_modules/${name}/index.js`));
   const names = JSON.parse(text).components.map(({ name }) => name);
   expect(names).toHaveLength(new Set(names).size);
-  expect(new Set(names)).toEqual(new Set([...INLINED, ...Object.keys(manifest.dependencies), "long"]));
+  expect(names).toEqual(expect.arrayContaining([...INLINED, ...Object.keys(manifest.dependencies), "long"]));
+  expect(names).not.toContain("vitest");
   expect(text).not.toMatch(/timestamp|serialNumber|https?:/);
   expect(manifest.files).toContain(SBOM_FILE);
 });

@@ -72,6 +72,13 @@ describe.each(["strict", "virtual"] as const)("with %s globals", (globals) => {
       expect(clock.now()).toBe(100);
     }));
 
+  test("a bundled copy of p-retry gets the virtual time too", () =>
+    simulate({ seed: SEED, globals }, async ({ clock }) => {
+      const bundle = { pRetry: () => performance.now() };
+      await clock.sleep(10);
+      expect(bundle.pRetry()).toBe(10);
+    }));
+
   test("a signal ends a run that has no limit", async () => {
     const run = simulate({ seed: SEED, globals, signal: AbortSignal.timeout(1) }, async ({ clock }) => {
       for (;;) await clock.sleep(1);
