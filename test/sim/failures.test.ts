@@ -75,8 +75,9 @@ describe.each(["strict", "virtual"] as const)("with %s globals", (globals) => {
   test("a bundled copy of p-retry gets the virtual time too", () =>
     simulate({ seed: SEED, globals }, async ({ clock }) => {
       const bundle = { pRetry: () => performance.now() };
+      const start = bundle.pRetry();
       await clock.sleep(10);
-      expect(bundle.pRetry()).toBe(10);
+      expect(bundle.pRetry() - start).toBe(10);
     }));
 
   test("a signal ends a run that has no limit", async () => {
