@@ -1,15 +1,15 @@
 // Draws the benchmarks' ratios of kvraft to etcd and SQLite on a logarithmic axis. It reads them from the tables of the
-// performance page, so that each figure has one home.
+// performance page and of bench/README.md, so that each figure has one home.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { ROOT } from "./lib/package.js";
 
-const PAGE = join(ROOT, "docs/reference/performance.md");
+const PAGES = ["docs/reference/performance.md", "bench/README.md"];
 const CHART = join(ROOT, "docs/reference/ratios.svg");
 /**
- * For each section of the page, its title in the chart and the number of columns that name a row. If a table also
+ * For each section of the pages, its title in the chart and the number of columns that name a row. If a table also
  * compares other systems, `suffix` ends the names of the rows to draw.
  */
 const SECTIONS = [
@@ -48,7 +48,7 @@ function ratiosIn(section: string, nameColumns: number): Ratio[] {
       .map((cell) => cell.trim()),
   );
   const column = header.findIndex((name) => name.startsWith("ratio"));
-  if (column < 0) throw new Error(`a section of ${PAGE} lacks its column of ratios`);
+  if (column < 0) throw new Error(`a section of ${PAGES.join(" or ")} lacks its column of ratios`);
   return rows.map((cells) => {
     const name = cells.slice(0, nameColumns).join(": ");
     const isCost = /^(ms|MB) /.test(name);
@@ -100,7 +100,7 @@ function draw(page: string): string {
   ].join("\n");
 }
 
-const chart = draw(readFileSync(PAGE, "utf8"));
+const chart = draw(PAGES.map((page) => readFileSync(join(ROOT, page), "utf8")).join("\n"));
 if (!process.argv.includes("--check")) {
   writeFileSync(CHART, chart);
 } else if (readFileSync(CHART, "utf8") !== chart) {
