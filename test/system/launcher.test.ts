@@ -1,7 +1,7 @@
 // @module-tag slow
 
 import { execFile } from "node:child_process";
-import { cpSync, readdirSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -16,7 +16,9 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
  * Copies the command as a package manager installs it, and starts a node for it. `preload` runs before each command.
  */
 async function install(preload: string) {
-  const folder = scratch();
+  const project = scratch();
+  symlinkSync(join(ROOT, "node_modules"), join(project, "node_modules"), "junction");
+  const folder = join(project, "kvraft");
   for (const file of ["package.json", "kvraft.cjs", "dist/bundle/esm"]) {
     cpSync(join(ROOT, file), join(folder, file), { recursive: true });
   }
