@@ -58,10 +58,10 @@ export interface DialTarget extends Endpoint {
   /** See `ConnectOptions.backgroundMethod`. */
   readonly backgroundMethod?: string | undefined;
   /**
-   * The history that all connections to this server share. The first `Dial` that completes a handshake sets
-   * `hasHandshaken`, and later ones read it to explain their failures.
+   * The history that all connections to this server share. The first `Dial` whose TCP connection is accepted sets
+   * `wasAccepted`. The first that completes a handshake sets `hasHandshaken`, with which later ones explain failures.
    */
-  readonly past?: { hasHandshaken: boolean };
+  readonly past: { wasAccepted: boolean; hasHandshaken: boolean };
 }
 
 /** The server, as its challenge describes it. */
@@ -168,6 +168,7 @@ export class Dial implements ChannelOwner {
       this.#socket = socket;
     }
 
+    this.#socket.once("connect", () => (target.past.wasAccepted = true));
     // "end" means that the server has hung up. During a TLS handshake, Node's own listener reports that as an
     // ECONNRESET error, which the "error" listener below handles.
     this.#socket.once("end", () => (this.#hasServerHungUp = true));
@@ -242,7 +243,7 @@ export class Dial implements ChannelOwner {
   }
 
   get #hasWorkedBefore(): boolean {
-    return this.#target.past?.hasHandshaken === true;
+    return this.#target.past.hasHandshaken;
   }
 
   /** Whether the TLS handshake has finished. Only the node itself can finish it, and not a proxy in front of it. */
@@ -381,7 +382,7 @@ export class Dial implements ChannelOwner {
     if (refusal !== null) throw refusal;
 
     this.#stage = { name: "ready", channel, called };
-    if (this.#target.past !== undefined) this.#target.past.hasHandshaken = true;
+    this.#target.past.hasHandshaken = true;
     pausesOf(runtime.clock).clock.clearTimeout(this.#handshakeTimer);
 
     // Infinity turns backpressure off: a caller keeps reading replies, however much it has queued for sending.

@@ -113,6 +113,8 @@ export interface TcpEnd extends ClientEnd {
 export interface NodeEnd extends TcpEnd {
   /** Whether the main connection is ready and the server answers its pings. */
   readonly isResponsive: boolean;
+  /** @internal Whether the address has ever accepted a TCP connection. A kernel does that even for a busy process. */
+  readonly wasAccepted: boolean;
   /**
    * The boot id, a random id of this run of the server's process, from the last handshake of the main connection. It is
    * "" before that, and if the server sends none, which means that it cannot forward requests to other nodes.
@@ -208,8 +210,8 @@ class MultiConnectionEnd implements NodeEnd {
   #node: EndState["node"] = null;
   #skippedBackoffAtMs = -Infinity;
 
-  constructor(given: DialTarget, { isBulk, onChange }: ConnectOptions) {
-    const target = { ...given, past: { hasHandshaken: false } };
+  constructor(given: Omit<DialTarget, "past">, { isBulk, onChange }: ConnectOptions) {
+    const target = { ...given, past: { wasAccepted: false, hasHandshaken: false } };
     this.#onChange = onChange;
     this.#target = target;
     this.dns = target.names?.watch(target.host);
@@ -233,6 +235,10 @@ class MultiConnectionEnd implements NodeEnd {
 
   get isResponsive(): boolean {
     return this.#main.isResponsive;
+  }
+
+  get wasAccepted(): boolean {
+    return this.#target.past.wasAccepted;
   }
 
   connectFor(onBehalfOf: ClaimedCaller, useReserve = false): Connection {

@@ -123,7 +123,9 @@ export class RemovedError extends KvraftError {
 const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept", "Heartbeat"];
 
 /** The RPCs with which a node asks for votes, in Raft and in Multi-Paxos. */
-const ELECTION_METHOD = /\.(RequestVote|Prepare)$/;
+const ELECTION_METHOD = /\b(RequestVote|Prepare)$/;
+
+export type ElectionRole = "candidate" | "voter";
 
 /**
  * Between founders, a node accepts a message only from a sender whose incarnation it has recorded. After a change of
@@ -156,8 +158,8 @@ export class AdmissionFilter {
   fromLeaders = 0;
   /** The number of incoming messages that were dropped. */
   rejected = 0;
-  /** While this returns true, the node's requests for votes are dropped; see ../membership/succession.ts. */
-  holdsElections: () => boolean = () => false;
+  /** Whether to drop the requests for votes that the node sends or receives; see ../membership/succession.ts. */
+  holdsElections: (role: ElectionRole) => boolean = () => false;
   readonly #identity: Identity;
   /** The incarnation of each node that has called with a proof. */
   readonly #provenCallers = new Map<number, string | null>();
@@ -181,7 +183,7 @@ export class AdmissionFilter {
       call: (method, args) => {
         // A result of null means that the message was lost.
         if (!takesPart(identity.state)) return Promise.resolve(null);
-        if (this.holdsElections() && ELECTION_METHOD.test(method)) return Promise.resolve(null);
+        if (this.holdsElections("candidate") && ELECTION_METHOD.test(method)) return Promise.resolve(null);
 
         const from = identity.isPersistent ? identity.incarnation : null;
         // If the list names no incarnation, use the recorded one. That is null if the two nodes have never met.
@@ -234,6 +236,7 @@ export class AdmissionFilter {
     const handlers = Object.fromEntries(
       [...inner.handlers].map(([method, handler]) => {
         const isFromLeader = LEADER_METHODS.includes(method);
+        const isElection = ELECTION_METHOD.test(method);
         const filtered = (envelope: unknown, caller?: Caller): unknown => {
           const args = this.#unwrap(envelope, caller);
           if (isFenced() && (envelope as Envelope)[EnvelopeAt.proof] !== Proof.listed) {
@@ -241,6 +244,9 @@ export class AdmissionFilter {
               "NOT_ADMITTED",
               "this group was added later, and does not begin with the first members",
             );
+          }
+          if (isElection && this.holdsElections("voter")) {
+            throw new KvraftError("NOT_ADMITTED", "this node does not vote until it has looked for a restored cluster");
           }
           if (isFromLeader) this.fromLeaders++;
           return handler(args, caller);

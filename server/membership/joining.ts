@@ -70,7 +70,7 @@ export class Joining {
   constructor(options: JoiningOptions) {
     this.#options = options;
     this.#succession = new Succession(options);
-    options.admission.holdsElections = () => this.#succession.holdsElections;
+    options.admission.holdsElections = (role) => this.#succession.holdsElections(role);
     this.service = makeService(JOINING_SERVICE, {
       Standing: (_args: unknown, caller?: Caller) => this.#answer(Number(caller?.name)),
       Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),

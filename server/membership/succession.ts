@@ -9,19 +9,22 @@
 // - None of them has outlived that restore, which means that it has seen the restore while its own side had a leader.
 //   node.json records that, so a live cluster can restart beside a copy.
 //
-// Until it has looked, a node starts no election, because a leader would be such a sign. The refusal is recorded in
-// node.json too, and so holds while the successor is down.
+// Until it has looked, a node neither asks for votes nor grants them, because a leader would be such a sign. The
+// refusal is recorded in node.json too, and so holds while the successor is down.
 
 import { KvraftError, poll, shell } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
+import type { ElectionRole } from "../identity/admission.js";
 import type { Identity } from "../identity/identity.js";
 import type { Peers } from "../peers/peers.js";
 import { askContacts, type Report } from "../peers/reports.js";
 import { floorOf, isRestoreOf } from "../protocol/instance.js";
 import type { JoiningOptions, Persist } from "./joining-options.js";
 
-/** How long after its start a node puts off elections for a member's address that has neither answered nor failed. */
-const FIRST_CONTACT_MS = 1000;
+/** How long after its start a node puts off elections for a member's address that is silent, as a dead machine's is. */
+const SILENT_MS = 1000;
+/** The same for an address that has accepted the connection. A process runs there, and may only be slow. */
+const SLOW_MS = 5000;
 /** How long a node that has found a successor looks for a sign of life among its peers. */
 const SIGN_OF_LIFE_MS = 2000;
 /** The polling interval while no leader has been known. */
@@ -53,13 +56,16 @@ export class Succession {
     return this.#options.cluster.logs.some((log) => log.leaderHint() !== null);
   }
 
-  /** Whether this node must not start an election yet, because a successor may run at a member's address. */
-  get holdsElections(): boolean {
+  /** Whether this node must take no part in elections yet, because a successor may run at a member's address. */
+  holdsElections(role: ElectionRole): boolean {
     const { identity, peers, clock } = this.#options;
     if (!identity.isPersistent || this.hasKnownLeader) return false;
     if (this.#found === "successor") return true;
     if (this.#found === "not probed" && peers.refusing.length > 0) return true;
-    return peers.hasUntriedMember && clock.now() - this.#startedAtMs < FIRST_CONTACT_MS;
+    const waitedMs = clock.now() - this.#startedAtMs;
+    if (peers.untried.some((end) => end.wasAccepted)) return waitedMs < SLOW_MS;
+    // A voter does not wait for a silent address, so that a cluster with a dead machine regains its majority at once.
+    return role === "candidate" && peers.untried.length > 0 && waitedMs < SILENT_MS;
   }
 
   /** Runs until `signal` is aborted. @throws KvraftError (CLUSTER_RESTORED), the signal's reason */

@@ -489,11 +489,11 @@ export class Peers {
     return (await Promise.all(probes)).flat();
   }
 
-  /** @internal Whether the first attempt to connect to some member is still in flight. */
-  get hasUntriedMember(): boolean {
-    return this.#peers.some(({ end }) => {
+  /** @internal The ends of the members to which the first attempt to connect is still in flight. */
+  get untried(): NodeEnd[] {
+    return this.#peers.flatMap(({ end }) => {
       const { node, error } = end.state();
-      return node === null && error === null;
+      return node === null && error === null ? end : [];
     });
   }
 

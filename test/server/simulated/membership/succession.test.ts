@@ -76,6 +76,53 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   );
 
   test(
+    "a restored node that accepts connections, but answers late, gives the old nodes no time to elect a leader",
+    story(async (pool, backup) => {
+      stop(pool, 1, 2, 3);
+      await restoreFirst(pool, backup);
+      pool.net.machine(1).pause();
+      await boot(pool, 2, 3);
+      await pool.sleep(2800);
+      pool.net.machine(1).resume();
+      await pool.sleep(10_000);
+      expect(failed(pool)).toEqual([2, 3]);
+    }),
+  );
+
+  test(
+    "an old node that has found the restored node gives no vote to one that cannot reach it",
+    story(async (pool, backup) => {
+      stop(pool, 1, 2, 3);
+      await restoreFirst(pool, backup);
+      pool.cut(1, 3);
+      await boot(pool, 3);
+      await pool.sleep(5000);
+      await boot(pool, 2);
+      await pool.sleep(10_000);
+      expect(failed(pool)).toEqual([2]);
+      await expect(stockAt(pool, 3)).rejects.toThrow();
+    }),
+  );
+
+  test.for([
+    ["black-holed", [2, 3], 2000],
+    ["black-holed", [2], 1000],
+    ["frozen", [2, 3], 4000],
+  ] as const)("beside a %s member, a restart of %j elects a leader within %i ms", ([state, ids, limitMs]) =>
+    story(async (pool) => {
+      const { clock } = pool.net.runtime;
+      if (state === "frozen") pool.net.machine(1).pause();
+      else for (const id of [2, 3]) pool.cut(1, id);
+      stop(pool, ...ids);
+      await pool.sleep(5000);
+      const startedAtMs = clock.now();
+      await boot(pool, ...ids);
+      await pool.net.leader("kv", [2, 3]);
+      expect(clock.now() - startedAtMs).toBeLessThan(limitMs);
+    })(),
+  );
+
+  test(
     "a single old node stops only itself, and joins the restored cluster as its error says",
     story(async (pool, backup) => {
       stop(pool, 1, 2, 3);
