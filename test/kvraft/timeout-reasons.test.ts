@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 
 import { makeClerk } from "../../kvraft/index.js";
+import { Status } from "../../service/internal.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
 import { shardStory } from "../harness/sim/shard-story.js";
 
@@ -70,6 +71,22 @@ test("it and onWaiting name a server that answers reads but no writes", () =>
     for (let i = 0; i < 10; i++) await Promise.all([clerk.get("b"), runtime.clock.sleep(450)]);
     await timedOut;
     expect(reasons).toEqual([expect.stringMatching(/^server 0: no answer for/)]);
+  }));
+
+test("a write that is redirected to a new leader stays a reason, although a read succeeds just then", () =>
+  clerkStory(1, {}, async ({ clerk, tap, runtime: { clock } }) => {
+    await clerk.put("a/0", "");
+    const moment = clock.sleep(900);
+    // No write is ever answered. At the same moment, a probe finds a new leader, and then the reply to a read arrives.
+    tap.onCall = ({ method, end }) => {
+      if (method === "KVServer.EndSession") return moment.then(() => [Status.expired, end]);
+      return method === "KVServer.Request" ? new Promise(() => {}) : undefined;
+    };
+    tap.onReply = (reply, { method }) => (method === "KVServer.Ask" ? moment.then(() => reply) : reply);
+    void clerk.put("a/1", "");
+    void clerk.get("b");
+    const slowBody = () => clock.sleep(5000);
+    await expectReason([clerk.transaction(slowBody, { timeoutMs: 1200 })], /1200 ms\. server \d: /);
   }));
 
 test(

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { NotLeaderError } from "../../raft/index.js";
-import { decode, encode, InvalidArgumentError, SnapshotBlob } from "../../runtime/index.js";
+import { concatBytes, decode, encode, InvalidArgumentError, SnapshotBlob } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { Replicated } from "../../service/internal.js";
 import { joinChunks, type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
@@ -49,6 +49,19 @@ async function byHand(
     await story({ runtime, log, counter, rsm });
   });
 }
+
+test.for(["stored", "received"])("rsm: a %s snapshot that brings the cluster version releases held calls", (origin) =>
+  forSeeds(1, async (runtime) => {
+    const log = new FakeLog();
+    const counter = new Counter();
+    counter.restore = () => runtime.clock.sleep(100).then(() => (counter.value = 7));
+    const data = new SnapshotBlob(joinChunks([encode(7)]));
+    const snapshot = origin === "stored" ? concatBytes(joinChunks([encode(7)])) : null;
+    const rsm = rsmOn(log, counter, { runtime, snapshot, isServing: () => counter.value === 7 });
+    if (origin === "received") log.deliver({ type: "snapshot", index: 5, term: 1, data });
+    expect(await rsm.read(() => counter.value, { timeoutMs: 1000 })).toBe(7);
+  }),
+);
 
 describe.each(["an installed snapshot", "a rebuild"])("rsm: %s", (cause) => {
   /** Replaces the state by one with the value 7, which takes 100 ms. */
