@@ -1,16 +1,16 @@
 // Ordering barriers on keys and key prefixes, with which key-order.ts keeps one client's overlapping calls in order. A
-// barrier works like a lock: a pending call holds it, and a call with a higher sequence number waits at it. Two calls
+// barrier works like a lock: a pending call holds it, and a call with a higher position waits at it. Two calls
 // meet at a barrier only if their keys overlap.
 //
 // This file knows a call only by its *ticket*. A group of calls, such as a transaction, can have a ticket too. A `name`
 // is a key or a prefix.
 
 import { getOrMake, KeyMap } from "../../runtime/index.js";
-import { SequenceQueue } from "./sequence-queue.js";
+import { PositionQueue } from "./position-queue.js";
 
 /** The part of a ticket (ticket.ts) that barriers use. A ticket may hold any number of barriers, and wait at one. */
 export interface Holder {
-  readonly sequence: number;
+  readonly position: number;
   waiting: Link | undefined;
   /** Called when a later call has to wait for this ticket. */
   readonly onBlocking: (() => void) | undefined;
@@ -20,19 +20,19 @@ export interface Holder {
  * Ties a ticket to one barrier, either as a holder or as a waiter.
  */
 export class Link {
-  // `SequenceQueue` keeps an element's place in these three fields.
+  // `PositionQueue` keeps an element's place in these three fields.
   previous: this | undefined;
   next: this | undefined;
   heapIndex = -1;
 
-  readonly sequence: number;
+  readonly position: number;
   readonly ticket: Holder;
   readonly barrier: Barrier;
   /** The ticket's next held link. The links that a ticket holds form a linked list. */
   sibling: LinkList;
 
   constructor(ticket: Holder, barrier: Barrier, sibling?: Link) {
-    this.sequence = ticket.sequence;
+    this.position = ticket.position;
     this.ticket = ticket;
     this.barrier = barrier;
     this.sibling = sibling;
@@ -44,10 +44,10 @@ export type LinkList = Link | undefined;
 
 /**
  * An ordering barrier: a queue of the tickets that block later calls on a key. A call passes once none of them is
- * earlier than it, by sequence number.
+ * earlier than it, by position.
  */
-export class Barrier extends SequenceQueue<Link> {
-  waiters: SequenceQueue<Link> | undefined;
+export class Barrier extends PositionQueue<Link> {
+  waiters: PositionQueue<Link> | undefined;
   readonly table: Table;
   readonly name: string;
 
@@ -57,8 +57,8 @@ export class Barrier extends SequenceQueue<Link> {
     this.name = name;
   }
 
-  stops(sequence: number): boolean {
-    return (this.first?.sequence ?? Infinity) < sequence;
+  stops(position: number): boolean {
+    return (this.first?.position ?? Infinity) < position;
   }
 }
 
@@ -74,10 +74,10 @@ class Table {
     this.barriers.delete(name);
   }
 
-  /** Returns the barrier at which an earlier ticket blocks a call with this key and sequence number, if any. */
-  find(key: string, sequence: number): Barrier | undefined {
+  /** Returns the barrier at which an earlier ticket blocks a call with this key and position, if any. */
+  find(key: string, position: number): Barrier | undefined {
     const barrier = this.barriers.size === 0 ? undefined : this.barriers.get(key);
-    return barrier?.stops(sequence) === true ? barrier : undefined;
+    return barrier?.stops(position) === true ? barrier : undefined;
   }
 }
 
@@ -95,10 +95,10 @@ class PrefixTable extends Table {
     super.drop(prefix);
   }
 
-  override find(key: string, sequence: number): Barrier | undefined {
+  override find(key: string, position: number): Barrier | undefined {
     if (this.barriers.size === 0) return undefined;
     for (const length of this.#countByLength.keys()) {
-      const barrier = length > key.length ? undefined : super.find(key.slice(0, length), sequence);
+      const barrier = length > key.length ? undefined : super.find(key.slice(0, length), position);
       if (barrier !== undefined) return barrier;
     }
     return undefined;
@@ -143,11 +143,11 @@ export class Barriers {
   }
 
   /** Returns a barrier at which an earlier ticket blocks a call on this key or prefix, if there is one. */
-  find(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
-    if (!isPrefix) return this.#keys.find(name, sequence) ?? this.#prefixes.find(name, sequence);
+  find(name: string, isPrefix: boolean, position: number): Barrier | undefined {
+    if (!isPrefix) return this.#keys.find(name, position) ?? this.#prefixes.find(name, position);
     if (this.isEmpty) return undefined;
     if (!this.#indexedLengths.has(name.length)) this.#indexLength(name.length);
-    return this.#index.find(name, sequence) ?? this.#prefixes.find(name, sequence);
+    return this.#index.find(name, position) ?? this.#prefixes.find(name, position);
   }
 
   /** Returns the tickets that hold this very key, in any order. */
@@ -155,9 +155,9 @@ export class Barriers {
     return Array.from(this.#keys.barriers.get(key) ?? [], ({ ticket }) => ticket);
   }
 
-  /** Whether a ticket before `sequence` holds a prefix of this key. */
-  hasPrefixOf(key: string, sequence: number): boolean {
-    return this.#prefixes.find(key, sequence) !== undefined;
+  /** Whether a ticket before `position` holds a prefix of this key. */
+  hasPrefixOf(key: string, position: number): boolean {
+    return this.#prefixes.find(key, position) !== undefined;
   }
 
   get isEmpty(): boolean {
@@ -189,7 +189,7 @@ export class Barriers {
 /** Makes `ticket` wait at a barrier, until `unhold` returns it. */
 export function waitAt(barrier: Barrier, ticket: Holder): void {
   ticket.waiting = new Link(ticket, barrier);
-  barrier.waiters ??= new SequenceQueue();
+  barrier.waiters ??= new PositionQueue();
   barrier.waiters.add(ticket.waiting);
   barrier.first?.ticket.onBlocking?.();
 }
@@ -211,7 +211,7 @@ export function unhold<H extends Holder>(links: LinkList, woken: H[] | undefined
     // Wake the waiters, oldest first, that no remaining holder precedes.
     while (barrier.waiters?.first !== undefined) {
       const waiter = barrier.waiters.first;
-      if (barrier.stops(waiter.sequence)) break;
+      if (barrier.stops(waiter.position)) break;
       barrier.waiters.remove(waiter);
       waiter.ticket.waiting = undefined;
       woken ??= [];

@@ -14,8 +14,7 @@ export class CallOrder {
   readonly keys = new KeyOrder();
   readonly barrier = new OrderBarrier();
   readonly #pool: BatcherPool;
-  /** The last position given out. It is not the sequence number of a session. */
-  #sequence = 0;
+  #lastPosition = 0;
 
   constructor(pool: BatcherPool) {
     this.#pool = pool;
@@ -23,11 +22,11 @@ export class CallOrder {
 
   /** All calls of a claim share its position. */
   positionFor({ claim }: InternalCallOptions): number {
-    return claim?.sequence ?? ++this.#sequence;
+    return claim?.position ?? ++this.#lastPosition;
   }
 
   claim(onBlocking: () => void): Claim {
-    return this.keys.claim(++this.#sequence, onBlocking, this.#sendAll);
+    return this.keys.claim(++this.#lastPosition, onBlocking, this.#sendAll);
   }
 
   /** Sends a call now, or else when the last call that blocks it leaves. */

@@ -108,7 +108,7 @@ export interface Claim {
    * The reserved position in the client's call order, which all calls of the operation share. Undefined after
    * `release`.
    */
-  readonly sequence: number | undefined;
+  readonly position: number | undefined;
   /**
    * Makes the client's later commands on this key wait until the multi-call operation releases its position. If
    * `isWrite` is true, the queries of later multi-call operations wait too.
@@ -164,7 +164,7 @@ export interface Call {
    * @internal The call's position among all commands and queries of its client, by which key-order.ts decides which
    * call waits for which. It is never sent to the servers.
    */
-  readonly sequence: number;
+  readonly position: number;
   /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
   ticket: object | undefined;
   /**

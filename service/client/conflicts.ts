@@ -14,7 +14,7 @@
 // Increments commute, so they do not stop each other. A holder that only increments a key therefore uses a twin of its
 // table: a pending command `#pendingIncrements`, a blocked one `#blockedIncrements`, and a claim `#claimedIncrements`.
 //
-// In the lookups, `name` is a key, or a prefix if `isPrefix` is true. Only holders before the position `sequence`
+// In the lookups, `name` is a key, or a prefix if `isPrefix` is true. Only holders before `position`
 // count. `isIncrement` says that the later command only increments the key, and so may skip the twins.
 
 import { Internal } from "../../runtime/index.js";
@@ -68,36 +68,36 @@ export class Conflicts {
   }
 
   /** Whether an earlier pending command touches a prefix of this key. */
-  hasCommandOnPrefixOf(key: string, sequence: number): boolean {
-    return this.#pendingWrites.hasPrefixOf(key, sequence);
+  hasCommandOnPrefixOf(key: string, position: number): boolean {
+    return this.#pendingWrites.hasPrefixOf(key, position);
   }
 
   /** Finds the barrier of anything that a command must wait for: a claim, a query or a blocked command. */
-  findBlockerOfCommand(name: string, isPrefix: boolean, sequence: number, isIncrement = false): Barrier | undefined {
+  findBlockerOfCommand(name: string, isPrefix: boolean, position: number, isIncrement = false): Barrier | undefined {
     const barrier =
-      this.findClaim(name, isPrefix, sequence, isIncrement) ?? this.#readsAndBlocked.find(name, isPrefix, sequence);
+      this.findClaim(name, isPrefix, position, isIncrement) ?? this.#readsAndBlocked.find(name, isPrefix, position);
     if (barrier !== undefined || isIncrement) return barrier;
-    return this.#blockedIncrements.find(name, isPrefix, sequence);
+    return this.#blockedIncrements.find(name, isPrefix, position);
   }
 
   /** Finds the barrier of a pending command. */
-  findPendingCommand(name: string, isPrefix: boolean, sequence: number, isIncrement = false): Barrier | undefined {
-    const barrier = this.#pendingWrites.find(name, isPrefix, sequence);
+  findPendingCommand(name: string, isPrefix: boolean, position: number, isIncrement = false): Barrier | undefined {
+    const barrier = this.#pendingWrites.find(name, isPrefix, position);
     if (barrier !== undefined || isIncrement) return barrier;
-    return this.#pendingIncrements.find(name, isPrefix, sequence);
+    return this.#pendingIncrements.find(name, isPrefix, position);
   }
 
   /** Finds the barrier of a claim that reads or writes. */
-  findClaim(name: string, isPrefix: boolean, sequence: number, isIncrement = false): Barrier | undefined {
+  findClaim(name: string, isPrefix: boolean, position: number, isIncrement = false): Barrier | undefined {
     const barrier =
-      this.#claimedReads.find(name, isPrefix, sequence) ?? this.#claimedWrites.find(name, isPrefix, sequence);
+      this.#claimedReads.find(name, isPrefix, position) ?? this.#claimedWrites.find(name, isPrefix, position);
     if (barrier !== undefined || isIncrement) return barrier;
-    return this.#claimedIncrements.find(name, isPrefix, sequence);
+    return this.#claimedIncrements.find(name, isPrefix, position);
   }
 
   /** Finds the barrier of a claim that is going to write or increment. */
-  findWritingClaim(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
-    return this.#claimedWrites.find(name, isPrefix, sequence) ?? this.#claimedIncrements.find(name, isPrefix, sequence);
+  findWritingClaim(name: string, isPrefix: boolean, position: number): Barrier | undefined {
+    return this.#claimedWrites.find(name, isPrefix, position) ?? this.#claimedIncrements.find(name, isPrefix, position);
   }
 }
 

@@ -100,7 +100,7 @@ export class PendingWork {
     this.hasGivenUp = true;
     // The forwarder may add calls of its own meanwhile. None is sent, because a batcher waits for the end of the tick.
     while (this.#calls.items.length > 0) {
-      const calls = this.#calls.items.toSorted((a, b) => a.sequence - b.sequence);
+      const calls = this.#calls.items.toSorted((a, b) => a.position - b.position);
       for (const call of calls) if (!call.isOver) endEarly(call, givenUpError);
     }
     for (const work of this.cancellables.items) work.cancel(givenUpError(/* maybeApplied */ false));

@@ -8,7 +8,7 @@ import type { Call } from "./call.js";
  */
 export class Ticket implements Holder {
   /** The position in the client's call order. */
-  readonly sequence: number;
+  readonly position: number;
   /** The call, or undefined for a claim. */
   readonly call: Call | undefined;
   /** Only a claim has this. It is called when a later call has to wait for the claim. */
@@ -26,8 +26,8 @@ export class Ticket implements Holder {
    */
   namesPassed = 0;
 
-  constructor(sequence: number, call: Call | undefined, onBlocking?: () => void) {
-    this.sequence = sequence;
+  constructor(position: number, call: Call | undefined, onBlocking?: () => void) {
+    this.position = position;
     this.call = call;
     this.onBlocking = onBlocking;
   }

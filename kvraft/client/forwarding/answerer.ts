@@ -10,7 +10,7 @@
 // store's history.
 
 import { watchDeadline } from "../../../runtime/index.js";
-import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
+import { fail, PositionQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
 import { isRefusal, KeyValueAt, QueryKind } from "../../commands.js";
 import type { Compacted, EntryResult, ResultOf, Value } from "../../commands.js";
 import { CompactedError } from "../../errors.js";
@@ -33,7 +33,7 @@ export class Answerer {
    * The calls whose callers are waiting, oldest first. A pending call comes here from the prober. Once it has ended,
    * `call.isOver` is true, and `step.ending` holds the result or error until it is delivered to the caller.
    */
-  readonly #steps = new SequenceQueue<Step>();
+  readonly #steps = new PositionQueue<Step>();
   /** The newest state that the calls before `#steps` have revealed. */
   #state: KeyState = { revision: 0 };
   /**
@@ -56,7 +56,7 @@ export class Answerer {
   /** Whether another call precedes this one. It may have the same position: all calls of a transaction share one. */
   hasCallBefore(call: Call): boolean {
     const { first } = this.#steps;
-    return first !== undefined && first.call !== call && first.sequence <= call.sequence;
+    return first !== undefined && first.call !== call && first.position <= call.position;
   }
 
   add(step: Step): void {

@@ -60,12 +60,12 @@ export class LoggedGets {
 
   /** Notes the key's next write. */
   noteWrite({ call, op }: Step): void {
-    this.#lastWrite = call.sequence;
+    this.#lastWrite = call.position;
     if (revealsValue(op)) {
       // The write replaces the value, so the old size no longer matters.
       this.#valueBytes = 0;
     } else {
-      this.#lastHidingWrite = call.sequence;
+      this.#lastHidingWrite = call.position;
     }
 
     // A plain write is its own only part. A commit has a part for each of its operations on this key.
@@ -145,7 +145,7 @@ export class LoggedGets {
 
   /** Whether a read needs no new logged get, because it needs none at all, or the latest one follows its writes. */
   #isSatisfied({ after }: Need): boolean {
-    const latestGetPosition = this.#latest?.call.sequence ?? 0;
+    const latestGetPosition = this.#latest?.call.position ?? 0;
     return after <= latestGetPosition;
   }
 

@@ -11,10 +11,10 @@
 // It also stops at a *fence*, which is any call other than a plain read or a write, such as `Clerk.entry`. The calls
 // behind a fence are covered once the fence has ended.
 //
-// Each call is a `Step`, whose `sequence` is its position in the Clerk's call order. A call `isHeld` while it is unsent
+// Each call is a `Step`, with its position in the Clerk's call order. A call `isHeld` while it is unsent
 // because it waits for earlier calls.
 
-import { SequenceQueue, type Call } from "../../../service/internal.js";
+import { PositionQueue, type Call } from "../../../service/internal.js";
 import { setsTtl } from "../../command-table.js";
 import { QueryKind, type EntryResult } from "../../commands.js";
 import type { Answerer } from "./answerer.js";
@@ -36,12 +36,12 @@ export class Prober {
   readonly #loggedGets: LoggedGets;
   readonly #answerer: Answerer;
   /** The pending calls that no probe has covered, and the number of writes among them. */
-  readonly #uncovered = new SequenceQueue<Step>();
+  readonly #uncovered = new PositionQueue<Step>();
   #uncoveredWrites = 0;
-  /** The sequence number of the last call that a probe has covered. */
+  /** The position of the last call that a probe has covered. */
   #lastCovered = 0;
   /** The pending writes that set the key's TTL, covered or not. They delay reads: see `#mayReturnExpiredValue`. */
-  readonly #ttlWrites = new SequenceQueue<TtlWrite>();
+  readonly #ttlWrites = new PositionQueue<TtlWrite>();
   #probe: Probe | undefined;
 
   constructor(host: Host, key: string, loggedGets: LoggedGets, answerer: Answerer) {
@@ -56,7 +56,7 @@ export class Prober {
     // at position 6 is covered, and only then does the transaction submit its commit, still at position 5. The logged
     // get of that read (logged-gets.ts) misses the commit, so later reads must not reuse it. As a fence, the commit
     // makes them wait until it has ended.
-    if (step.kind === "write" && step.sequence <= this.#lastCovered) step.kind = "fence";
+    if (step.kind === "write" && step.position <= this.#lastCovered) step.kind = "fence";
     this.#uncovered.add(step);
     if (step.kind === "read") step.beganDuringTtlWrite = this.#isTtlWriteInFlight;
     if (step.kind !== "write") return;
@@ -127,7 +127,7 @@ export class Prober {
         reads.set(step, need);
       }
 
-      this.#lastCovered = step.sequence;
+      this.#lastCovered = step.position;
       this.#dequeue(step);
       this.#answerer.add(step);
     }
@@ -170,9 +170,9 @@ export class Prober {
   }
 
   #addTtlWrite(write: Step): void {
-    // An element can be in only one `SequenceQueue`, and the step is in another. So this queue gets its own element.
-    const { call, sequence } = write;
-    write.ttlWrite = { call, sequence, previous: undefined, next: undefined, heapIndex: -1 };
+    // An element can be in only one `PositionQueue`, and the step is in another. So this queue gets its own element.
+    const { call, position } = write;
+    write.ttlWrite = { call, position, previous: undefined, next: undefined, heapIndex: -1 };
     this.#ttlWrites.add(write.ttlWrite);
   }
 

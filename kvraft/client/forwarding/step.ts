@@ -9,7 +9,7 @@
 //   turn         the moment at which a caller gets its result, which is after the callers of the key's earlier calls
 
 import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
-import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";
+import { endEarly, type Call, type Ending, type OrderControl, type Positioned } from "../../../service/internal.js";
 import type { JointTurn } from "./joint-turn.js";
 import type { KeyState, Write } from "./key-state.js";
 
@@ -28,14 +28,14 @@ export interface Host {
 }
 
 /** One of the program's calls on a busy key. It waits in the `Prober` first, and then in the `Answerer`. */
-export class Step implements Sequenced {
-  // `SequenceQueue` keeps an element's place in these three fields.
+export class Step implements Positioned {
+  // `PositionQueue` keeps an element's place in these three fields.
   previous: this | undefined;
   next: this | undefined;
   heapIndex = -1;
 
   /** The call's position among the calls of its Clerk. */
-  readonly sequence: number;
+  readonly position: number;
   readonly call: Call;
   /**
    * - "write": a command on named keys, such as a put or a transaction's commit.
@@ -65,7 +65,7 @@ export class Step implements Sequenced {
   unwatch: (() => void) | undefined;
 
   constructor(call: Call, clock: Clock) {
-    this.sequence = call.sequence;
+    this.position = call.position;
     this.call = call;
     this.kind = kindOf(call);
     this.op = call.what as Write;
@@ -82,7 +82,7 @@ function kindOf(call: Call): Step["kind"] {
 }
 
 /** A write's place in the `Prober`'s queue of pending writes that set the key's TTL. */
-export interface TtlWrite extends Sequenced {
+export interface TtlWrite extends Positioned {
   readonly call: Call;
 }
 

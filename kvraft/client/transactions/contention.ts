@@ -256,14 +256,13 @@ export class Contender {
     }
 
     this.#locking.onFailedAttempt();
-    this.#order.onFailedAttempt();
-    if (this.#order.mustGiveWay) {
+    this.#conflicts.failedAttempts++;
+    if (this.#order.mustGiveWay(this.#conflicts.failedAttempts)) {
       // The clerk's later transactions stop waiting for this one, and they may need its locks.
       this.#order.claim.release();
       this.#locking.release();
     }
 
-    this.#conflicts.failedAttempts++;
     const isWarningDue = this.#conflicts.failedAttempts >= WARN_AFTER_ATTEMPTS && !this.#hasWarned;
     if (isWarningDue && conflict !== undefined) {
       this.#hasWarned = true;

@@ -69,7 +69,7 @@ export class Locking {
     return this.#state.name;
   }
 
-  /** How many attempts have failed although the transaction held its locks. */
+  /** How many attempts have failed although the transaction had its locks. */
   get losses(): number {
     return this.#losses;
   }

@@ -1,4 +1,4 @@
-// Explains the timeout of a transaction that was held up on a key. The explanation ends with advice, and the right
+// Explains the timeout of a transaction that was delayed by a key. The explanation ends with advice, and the right
 // advice depends on the cause:
 // - The transaction waited in a long queue. `incrementOnCommit` may help, because increments need no turn on the key.
 // - Its commits kept failing, because other writers changed what it had read. Here `incrementOnCommit` would do harm:
@@ -33,7 +33,7 @@ export interface Setbacks {
    * come from plain writes, which ignore the lock.
    */
   readonly losesToTransactions: boolean;
-  /** Whether it has kept losing while it held its locks, which shows that the other writers do not queue. */
+  /** Whether it has kept losing although it had its locks, which shows that the other writers do not queue. */
   readonly isStarved: boolean;
   /** How long its current attempt has run. */
   readonly attemptMs: number;

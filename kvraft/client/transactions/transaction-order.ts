@@ -27,7 +27,6 @@ export class TransactionOrder {
   /** Whether the transaction's function is running. */
   #isInBody = false;
   #readsInFlight = 0;
-  #failedAttempts = 0;
   #idleSince = 0;
   #hasBlockedCalls = false;
   #timer: TimerHandle | undefined;
@@ -78,15 +77,9 @@ export class TransactionOrder {
     }
   }
 
-  onFailedAttempt(): void {
-    this.#failedAttempts++;
-  }
-
   /** Whether the transaction has failed too often to go on blocking later calls, and has yet to release its claim. */
-  get mustGiveWay(): boolean {
-    if (this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#hasBlockedCalls) return false;
-    // A claim has a sequence number until it is released.
-    return this.claim.sequence !== undefined;
+  mustGiveWay(failedAttempts: number): boolean {
+    return failedAttempts >= MAX_FAILED_ATTEMPTS && this.#hasBlockedCalls && this.claim.position !== undefined;
   }
 
   end(): void {

@@ -4,8 +4,7 @@
 // lease has one of two forms (`isPackedLease`). A checkpoint that moves a lease to another epoch replaces it with an
 // object. Nothing else changes the form.
 //
-// - *Packed*: the lease of a key with a TTL is a record in a page (ttl-leases.ts). `get` returns a copy, so a change of
-//   its keys needs `saveKeys`.
+// - *Packed*: the lease of a key with a TTL is a record in a page (ttl-leases.ts).
 // - An *object*: a `Granted` that the table holds. This is the form of every lease that a record cannot describe.
 
 import type { Int64 } from "../../etcd-commands.js";
@@ -51,6 +50,7 @@ export class LeaseTable {
     return this.#countsByOwner.keys();
   }
 
+  /** Returns the lease itself if it is an object, and a copy if it is packed. Call `saveKeys` after a change. */
   get(id: Int64): Granted | undefined {
     return this.#objectsById.get(id) ?? this.#packed.get(id);
   }

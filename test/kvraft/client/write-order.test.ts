@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { Clerk } from "../../../kvraft/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
 import { KeyOrder } from "../../../service/client/key-order.js";
-import { type Sequenced, SequenceQueue } from "../../../service/client/sequence-queue.js";
+import { type Positioned, PositionQueue } from "../../../service/client/position-queue.js";
 import type { Call, Span } from "../../../service/internal.js";
 import { story } from "../../harness/sim/store-story.js";
 import { SEED } from "../../harness/runner/depth.js";
@@ -162,16 +162,16 @@ describe("the order of one clerk's calls", () => {
 describe("KeyOrder", () => {
   test("has a queue that returns the lowest number after any additions and removals", () => {
     const random = new SeededRandom(SEED);
-    const queue = new SequenceQueue<Sequenced>();
-    const all: Sequenced[] = [];
+    const queue = new PositionQueue<Positioned>();
+    const all: Positioned[] = [];
     for (let step = 0; step < 3000; step++) {
       if (all.length === 0 || random.next() < 0.55) {
-        all.push({ sequence: random.int(0, step), previous: undefined, next: undefined, heapIndex: -1 });
+        all.push({ position: random.int(0, step), previous: undefined, next: undefined, heapIndex: -1 });
         queue.add(all.at(-1)!);
       } else {
         queue.remove(all.splice(random.int(0, all.length - 1), 1)[0]!);
       }
-      expect(queue.first?.sequence ?? Infinity).toBe(Math.min(...all.map(({ sequence }) => sequence)));
+      expect(queue.first?.position ?? Infinity).toBe(Math.min(...all.map(({ position }) => position)));
     }
   });
 
@@ -182,11 +182,11 @@ describe("KeyOrder", () => {
   ): number {
     const order = new KeyOrder();
     const calls = Array.from({ length: count + 1 }, (_, i) => {
-      return { sequence: i, isCommand: i > 0, ...(i === 0 ? { key: "k" } : shapeOf(i)) } as Call;
+      return { position: i, isCommand: i > 0, ...(i === 0 ? { key: "k" } : shapeOf(i)) } as Call;
     });
-    const { remove } = SequenceQueue.prototype as { remove: (element: Sequenced) => void };
+    const { remove } = PositionQueue.prototype as { remove: (element: Positioned) => void };
     let steps = 0;
-    SequenceQueue.prototype.remove = function (element: Sequenced): void {
+    PositionQueue.prototype.remove = function (element: Positioned): void {
       steps += element.heapIndex < 0 ? 1 : Math.log2(count);
       remove.call(this, element);
     };
@@ -195,7 +195,7 @@ describe("KeyOrder", () => {
       for (const call of sent) for (const next of order.leave(call)) sent.push(next);
       expect(sent.length === calls.length && sent.every((call, i) => call === calls[i])).toBe(true);
     } finally {
-      SequenceQueue.prototype.remove = remove;
+      PositionQueue.prototype.remove = remove;
     }
     return steps / count;
   }

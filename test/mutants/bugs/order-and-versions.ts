@@ -6,7 +6,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     name: "read-overtakes-own-write",
     bug: "a read does not wait for its client's earlier writes of the key",
     edits: [
-      ["service/client/key-order.ts", "this.#conflicts.findPendingCommand(name, isPrefix, sequence)", "undefined"],
+      ["service/client/key-order.ts", "this.#conflicts.findPendingCommand(name, isPrefix, position)", "undefined"],
     ],
     scenario: "popular",
     sweep: 10,
@@ -14,7 +14,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "write-overtakes-own-read",
     bug: "a write does not wait for its client's earlier reads of the key",
-    edits: [["service/client/conflicts.ts", "this.#readsAndBlocked.find(name, isPrefix, sequence)", "undefined"]],
+    edits: [["service/client/conflicts.ts", "this.#readsAndBlocked.find(name, isPrefix, position)", "undefined"]],
     scenario: "popular",
     sweep: 10,
   },

@@ -1,8 +1,8 @@
 import { Heap } from "../../runtime/index.js";
 
-/** An element of a `SequenceQueue`. */
-export interface Sequenced {
-  readonly sequence: number;
+/** An element of a `PositionQueue`. */
+export interface Positioned {
+  readonly position: number;
   /** The element's neighbours in the queue's list. Only the queue uses these and `heapIndex`. */
   previous: this | undefined;
   next: this | undefined;
@@ -11,19 +11,19 @@ export interface Sequenced {
 }
 
 /**
- * A priority queue by sequence number. Elements that arrive in order sit in a doubly linked list, which adds and
+ * A priority queue by position. Elements that arrive in order sit in a doubly linked list, which adds and
  * removes in O(1). The others sit in a binary heap.
  */
-export class SequenceQueue<T extends Sequenced> {
+export class PositionQueue<T extends Positioned> {
   #head: T | undefined;
   #tail: T | undefined;
   #heap: Heap<T> | undefined;
 
-  /** The element with the lowest sequence number. */
+  /** The element with the lowest position. */
   get first(): T | undefined {
     const head = this.#head;
     const top = this.#heap?.first;
-    return top !== undefined && (head === undefined || top.sequence < head.sequence) ? top : head;
+    return top !== undefined && (head === undefined || top.position < head.position) ? top : head;
   }
 
   /** Yields the elements in any order. */
@@ -34,9 +34,9 @@ export class SequenceQueue<T extends Sequenced> {
 
   add(element: T): void {
     const tail = this.#tail;
-    if (tail !== undefined && element.sequence < tail.sequence) {
+    if (tail !== undefined && element.position < tail.position) {
       this.#heap ??= new Heap();
-      this.#heap.set(element, element.sequence);
+      this.#heap.set(element, element.position);
       return;
     }
 
