@@ -76,13 +76,18 @@ test("it and onWaiting name a server that answers reads but no writes", () =>
 test("a write that is redirected to a new leader stays a reason, although a read succeeds just then", () =>
   clerkStory(1, {}, async ({ clerk, tap, runtime: { clock } }) => {
     await clerk.put("a/0", "");
-    const moment = clock.sleep(900);
-    // No write is ever answered. At the same moment, a probe finds a new leader, and then the reply to a read arrives.
+    // No write is ever answered. A probe finds a new leader, and a read's reply arrives before the write is resent.
+    const probeAnswered = clock.sleep(900);
+    let onRedirect: (value: unknown) => void;
+    const redirected = new Promise((resolve) => (onRedirect = resolve));
     tap.onCall = ({ method, end }) => {
-      if (method === "KVServer.EndSession") return moment.then(() => [Status.expired, end]);
+      if (method === "KVServer.EndSession") return probeAnswered.then(() => [Status.expired, end]);
       return method === "KVServer.Request" ? new Promise(() => {}) : undefined;
     };
-    tap.onReply = (reply, { method }) => (method === "KVServer.Ask" ? moment.then(() => reply) : reply);
+    tap.onReply = (reply, { method }) => {
+      if (method === "KVServer.EndSession") onRedirect(reply);
+      return method === "KVServer.Ask" ? redirected.then(() => reply) : reply;
+    };
     void clerk.put("a/1", "");
     void clerk.get("b");
     const slowBody = () => clock.sleep(5000);
