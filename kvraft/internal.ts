@@ -33,7 +33,6 @@ export {
   GetAt,
   GrantAt,
   IncrementAt,
-  IncrementStepAt,
   LeaseTtlQueryAt,
   LeaseTtlResultAt,
   ListQueryAt,

@@ -2,7 +2,7 @@
 
 export { roundOf } from "./core/index.js";
 export * from "./index.js";
-export { type PaxosInput, type PaxosObserver } from "./paxos.js";
+export { type PaxosInput } from "./paxos.js";
 export { proposerOf, votesIn } from "./core/index.js";
 export type {
   Effect as PaxosEffect,
@@ -12,4 +12,4 @@ export type {
   Request as PaxosRequest,
   Vote,
 } from "./core/index.js";
-export { Acceptor, NO_BALLOT, type AcceptorState } from "./registers/index.js";
+export { Acceptor, NO_BALLOT } from "./registers/index.js";

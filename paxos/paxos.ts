@@ -7,14 +7,11 @@ import {
   type LogOptions,
   type ReplicatedLog,
   type ReplicaInput,
-  type ReplicaObserver,
 } from "../consensus/index.js";
 import { PaxosCore, WIRE, type PaxosState, type Reply, type Request } from "./core/index.js";
 
 /** An input to a Multi-Paxos server's core, as an observer sees it: an event, or a call from the service. */
 export type PaxosInput = ReplicaInput<Request, Reply>;
-/** Observes the inputs and effects of a Multi-Paxos server's core, for tests and tools. */
-export type PaxosObserver = ReplicaObserver<Request, Reply, PaxosState>;
 
 const PAXOS: Engine<Request, Reply, PaxosState> = {
   name: "Paxos",

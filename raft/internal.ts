@@ -3,13 +3,6 @@
 export * from "./index.js";
 export { decodeMembers, makeEntry, unpackMembers } from "../consensus/index.js";
 export { WIRE, type Reply, type Request } from "./core/index.js";
-export { type RaftInput, type RaftObserver } from "./raft.js";
+export { type RaftInput } from "./raft.js";
 export type { Effect as RaftEffect, RaftState, Reply as RaftReply, Request as RaftRequest } from "./core/index.js";
-export {
-  BadMessageError,
-  EntryType,
-  RefusedMessageError,
-  type Entry,
-  type TransferOptions,
-  type Snapshot,
-} from "../consensus/index.js";
+export { BadMessageError, EntryType, RefusedMessageError, type Entry, type Snapshot } from "../consensus/index.js";

@@ -17,15 +17,12 @@ import {
   type LogOptions,
   type ReplicatedLog,
   type ReplicaInput,
-  type ReplicaObserver,
 } from "../consensus/index.js";
 import { replicaArguments, withArguments } from "../runtime/index.js";
 import { RaftCore, WIRE, type RaftState, type Reply, type Request } from "./core/index.js";
 
 /** An input to a Raft server's core, as an observer sees it: an event, or a call from the service. */
 export type RaftInput = ReplicaInput<Request, Reply>;
-/** Observes the inputs and effects of a Raft server's core, for tests and tools. */
-export type RaftObserver = ReplicaObserver<Request, Reply, RaftState>;
 
 const RAFT: Engine<Request, Reply, RaftState> = {
   name: "Raft",

@@ -6,5 +6,4 @@ export { withConfigErrors } from "./config/error.js";
 export { STORE_OPTIONS } from "./open-store.js";
 export { inspect } from "./group/inspect.js";
 export type { GroupWatcher } from "./group/observer.js";
-export type { StopVerdict } from "./monitoring/readiness.js";
-export { formatInspection, type Inspection } from "../storage/index.js";
+export { formatInspection } from "../storage/index.js";

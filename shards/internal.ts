@@ -28,5 +28,4 @@ export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
 export { EnrollAt, ExportQueryAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";
 export { RepairKind, type RepairCommand } from "./protocol.js";
-export { type ShardOf } from "./folders.js";
-export type { Leftover, Placement } from "./map.js";
+export type { Placement } from "./map.js";

@@ -1,21 +1,13 @@
-import { KvraftError } from "../../runtime/index.js";
+import { errorWithCode, KvraftError } from "../../runtime/index.js";
 
 /** A well-formed message that no correct server sends. It was rejected. Code `REFUSED_MESSAGE`. */
-export class RefusedMessageError extends KvraftError {
-  static override kvraftName = "RefusedMessageError";
-
-  constructor(message: string) {
-    super("REFUSED_MESSAGE", message);
-  }
+export class RefusedMessageError extends errorWithCode("REFUSED_MESSAGE") {
+  static kvraftName = "RefusedMessageError";
 }
 
 /** A malformed message. It was rejected. Code `BAD_MESSAGE`. */
-export class BadMessageError extends KvraftError {
-  static override kvraftName = "BadMessageError";
-
-  constructor(message: string) {
-    super("BAD_MESSAGE", message);
-  }
+export class BadMessageError extends errorWithCode("BAD_MESSAGE") {
+  static kvraftName = "BadMessageError";
 }
 
 /** The leader cannot change the members at this moment, and nothing was changed. Code `MEMBERS_BUSY`. Try again. */

@@ -20,6 +20,7 @@ import {
   ChangesQueryAt,
   ChangesResultAt,
   EntryQueryAt,
+  isCompacted,
   LeaseTtlQueryAt,
   ListQueryAt,
   OpKind,
@@ -506,11 +507,6 @@ function revisionOfDelete(page: ChangesResult | Compacted, key: string): number 
     if (rows.some(([changedKey, value]) => changedKey === key && value === undefined)) return revision;
   }
   return undefined;
-}
-
-/** The result for a compacted revision has only one element: the oldest revision that is available. */
-function isCompacted(page: ListResult | ChangesResult | Compacted): page is Compacted {
-  return page.length === 1;
 }
 
 /**

@@ -94,18 +94,7 @@ export class TimeSlicer extends WorkBudget {
     return true;
   }
 
-  /** Resolves in a later turn, and leaves that turn's whole slice to the caller. So one caller continues per turn. */
-  pause(): Promise<void> {
-    return new Promise((resolve) => {
-      this.defer(() => {
-        // Charge the whole slice on the caller's behalf, so that no other job runs in this turn.
-        this.spend(this.left);
-        resolve();
-      });
-    });
-  }
-
-  /** Drops the waiting jobs and cancels the next turn. A pending `pause` never resolves. */
+  /** Drops the waiting jobs and cancels the next turn. */
   clear(): void {
     this.#jobs.clear();
     this.#cancelTurn?.();

@@ -15,24 +15,8 @@ import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import type { EtcdPort, NodeParts } from "../parts/node-parts.js";
-import { nodeStatus, type StatusParts } from "../parts/node-status.js";
+import { nodeStatus } from "../parts/node-status.js";
 import { transferWithRetry } from "./node-transfer.js";
-
-type EtcdParts = StatusParts &
-  Pick<
-    NodeParts,
-    | "logger"
-    | "shutdown"
-    | "group"
-    | "clients"
-    | "access"
-    | "knownNodes"
-    | "keyring"
-    | "credentials"
-    | "transportOptions"
-    | "metrics"
-    | "makeMetrics"
-  >;
 
 /** The states of a node at the first start of a new cluster. With `replaceLostData`, it begins as "replacing". */
 const FOUNDING_STATES = ["founding", "replacing", "founder"];
@@ -47,7 +31,7 @@ export async function loadEtcdPort(
   config: ResolvedNode,
   etcd: ResolvedEtcd,
   openSimulatedFront: NodeOptions["openEtcdFront"],
-): Promise<(parts: EtcdParts) => Promise<EtcdPort>> {
+): Promise<(parts: NodeParts) => Promise<EtcdPort>> {
   const { secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
   const hasTls = (config.etcdTls ?? config.tls) !== undefined;
   const { host, port } = etcd;
@@ -168,7 +152,7 @@ export async function loadEtcdPort(
  * with which it began. It is "" for a cluster that began under an earlier release, whose nodes must agree in a rolling
  * upgrade. Returns null while the identity is still to come.
  */
-function distinctionOf({ identity, system }: EtcdParts): string | null {
+function distinctionOf({ identity, system }: NodeParts): string | null {
   if (identity.instanceId !== null) return identity.instanceId;
   // The system group has the identity before node.json does.
   const clusterIdentity = identity.clusterIdentity ?? system.committedIdentity();

@@ -15,25 +15,7 @@ import { underCurrentUsers, usersOfPort } from "../users/native-port.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { makeNodeService, type NodeActions } from "./node-service.js";
 
-type ListenerParts = Pick<
-  NodeParts,
-  | "config"
-  | "options"
-  | "runtime"
-  | "shutdown"
-  | "peers"
-  | "files"
-  | "groups"
-  | "listed"
-  | "users"
-  | "access"
-  | "knownNodes"
-  | "rotation"
-  | "backups"
-  | "metrics"
-  | "transportOptions"
-  | "connectionBudget"
-> & { readonly system: { readonly announcements: Announcements } };
+type ListenerParts = NodeParts & { readonly system: { readonly announcements: Announcements } };
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {

@@ -9,9 +9,7 @@ import { healthOf } from "../monitoring/health.js";
 import type { HttpOptions, Report } from "../monitoring/http.js";
 import { clientOf } from "../shard-duties/node-shards.js";
 import type { NodeParts } from "../parts/node-parts.js";
-import { clusterStatus, type StatusParts } from "../parts/node-status.js";
-
-type ReportParts = StatusParts & Pick<NodeParts, "transportOptions" | "shutdown" | "clients" | "group">;
+import { clusterStatus } from "../parts/node-status.js";
 
 /**
  * The timeout of each step of a report, which asks the peers, the shard map and the shard groups in turn. All must fit
@@ -23,7 +21,7 @@ const TIMEOUT_MS = 1000;
  * Returns the sources of the HTTP port's views of the cluster. Concurrent requests share a report, because any caller
  * may ask.
  */
-export function clusterViews(parts: ReportParts): Pick<HttpOptions, "cluster" | "report"> {
+export function clusterViews(parts: NodeParts): Pick<HttpOptions, "cluster" | "report"> {
   const { runtime, shutdown } = parts;
   const others = new GroupClients((group) => {
     if (shutdown.aborted) throw new ClosedError();

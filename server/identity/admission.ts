@@ -171,14 +171,12 @@ export class AdmissionFilter {
   /**
    * Returns an RPC endpoint (a `ClientEnd`) that wraps `inner`, and puts each outgoing message into an `Envelope`.
    *
-   * @param member The recipient. A bare id stands for a voter of the founders' list.
    * @param toCaller An endpoint to whichever node has last connected under the member's id; see `#redirectionOf`.
    */
-  end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
+  end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation">, toCaller = inner): ClientEnd {
     const identity = this.#identity;
     // `listedIncarnation` is what the member list says about the recipient. It is "" if the list names only the id.
-    const { id, incarnation: listedIncarnation } =
-      typeof member === "number" ? { id: member, incarnation: "" } : member;
+    const { id, incarnation: listedIncarnation } = member;
     return {
       call: (method, args) => {
         // A result of null means that the message was lost.

@@ -38,11 +38,6 @@ import { setMapAck, type SystemState } from "../users/system-state.js";
 /** The length of each of the limited waits above. */
 const WAIT_LIMIT_MS = 10_000;
 
-export type AnnouncementParts = Pick<
-  NodeParts,
-  "id" | "access" | "clients" | "config" | "groups" | "logger" | "peers" | "runtime" | "transport"
->;
-
 /**
  * One node's reply to the RPC `Unaware`. Its flags `map`, `idleMap` and `clients` each say that this party is still
  * unaware of a member's address.
@@ -90,16 +85,18 @@ interface Inquiry {
 export class Announcements {
   readonly followers: Followers;
   readonly service: Service;
-  readonly #parts: AnnouncementParts;
+  readonly #parts: NodeParts;
   readonly #state: SystemState;
   /** The inquiries by the learner's id and address, or by the generation of a removal. */
   readonly #inquiries = new Map<string, Inquiry>();
   readonly #inBackground: SingleFlight<Inquiry>;
 
-  constructor(parts: AnnouncementParts, state: SystemState) {
+  constructor(parts: NodeParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
-    this.#inBackground = singleFlight(reportTo(parts, "asking the peers about an address has failed"));
+    this.#inBackground = singleFlight(
+      reportTo({ logger: parts.logger }, "asking the peers about an address has failed"),
+    );
     const connected = (): string[] => parts.transport.connections().map(({ remoteAddress }) => remoteAddress);
     this.followers = new Followers(parts.runtime.clock, connected);
     this.service = makeService(ANNOUNCEMENTS_SERVICE, {

@@ -17,7 +17,7 @@
 import { firstMemberList, Members, type Member, type MemberList } from "../../consensus/index.js";
 import { ignoreExpected } from "../../runtime/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
-import { clusterStatus, type StatusParts } from "../parts/node-status.js";
+import { clusterStatus } from "../parts/node-status.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { WRITE_DEADLINE } from "../protocol/admin.js";
@@ -32,14 +32,12 @@ export const GROUP_START_CHECK_MS = 500;
 /** A seal replaces a file, which takes several syncs, and may wait for an earlier change of that file. */
 const SEAL_TIMEOUT_MS = 30_000;
 
-export type StartParts = StatusParts & Pick<NodeParts, "logger" | "clients">;
-
 export class GroupStarts {
-  readonly #parts: StartParts;
+  readonly #parts: NodeParts;
   readonly #state: SystemState;
   readonly #logged = new Set<string>();
 
-  constructor(parts: StartParts, state: SystemState) {
+  constructor(parts: NodeParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
   }

@@ -22,9 +22,10 @@ import { NODE_SERVICE, WRITE_DEADLINE, type AdminReply, type MemberReply, type T
 import { newClusterIdentity } from "../protocol/instance.js";
 import { JOINING_SERVICE, mayBe } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
-import { Announcements, type AnnouncementParts } from "./announcements.js";
+import type { NodeParts } from "../parts/node-parts.js";
+import { Announcements } from "./announcements.js";
 import type { MemberAccess } from "./cluster-members.js";
-import { GroupStarts, type StartParts } from "./group-starts.js";
+import { GroupStarts } from "./group-starts.js";
 import {
   describeRequest,
   MemberChangeError,
@@ -48,7 +49,7 @@ const SILENT: NoProbe = { trouble: "it does not answer" };
 export class System {
   readonly starts: GroupStarts;
   readonly announcements: Announcements;
-  readonly #parts: StartParts;
+  readonly #parts: NodeParts;
   readonly #state: SystemState;
   /**
    * The writes in flight, by their target. A repeated request waits for the same write, or slow disks would build a
@@ -59,7 +60,7 @@ export class System {
   /** The newest target that a peer has reported. It may be ahead of the one that this node has applied. */
   #reportedTarget: DesiredMembers | null = null;
 
-  constructor(parts: StartParts & AnnouncementParts, state: SystemState) {
+  constructor(parts: NodeParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
     this.starts = new GroupStarts(parts, state);

@@ -18,6 +18,7 @@ import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { StateMachineError } from "../../service/internal.js";
 import { connectTo, resolveLimits, silentLogger } from "../../transport/index.js";
 import type { Keyring, Logger, TcpEnd, TransportLimits } from "../../transport/index.js";
+import { nodeOf } from "../config/address-text.js";
 import { resolveCluster } from "../config/config.js";
 import { clientKeyring } from "../config/credential-files.js";
 import { withConfigErrors } from "../config/error.js";
@@ -224,7 +225,7 @@ export class PaxosClient implements AsyncDisposable {
     const reply = await groupEnd(end, NODE_GROUP).call<AdminReply>(`${NODE_SERVICE}.Status`, []);
     if (!reply?.ok || this.#closing !== undefined) return;
     for (const { id, address } of reply.status.peers) {
-      const { host, port } = splitAddress(address);
+      const { host, port } = nodeOf({ id, address });
       this.#addNode(host, port, id);
     }
     this.#onNodesChanged();
@@ -266,13 +267,6 @@ export class PaxosClient implements AsyncDisposable {
 const PLACEHOLDER_NODE: NodeAddress = { id: 1, host: "127.0.0.1", port: 1 };
 
 const keyOf = (host: string, port: number): string => `${host}:${port}`;
-
-/** Splits "host:port" or "[IPv6 address]:port". */
-function splitAddress(address: string): { host: string; port: number } {
-  const colon = address.lastIndexOf(":");
-  const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
-  return { host, port: Number(address.slice(colon + 1)) };
-}
 
 function copyOfItem(item: unknown): Uint8Array {
   if (typeof item === "string") return Uint8Array.from(Buffer.from(item));

@@ -1,5 +1,5 @@
 // The interface through which the code of a running node reaches the node's other parts. ../assembly/ builds and
-// implements it. A user of it names what it needs, as in `Pick<NodeParts, "peers" | "logger">`.
+// implements it. A user of only a few parts names them, as in `Pick<NodeParts, "peers" | "logger">`.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import type { Front } from "../../etcd/index.js";

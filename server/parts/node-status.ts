@@ -13,36 +13,11 @@ import type { GroupStatus, NodeStatus, Sample } from "../protocol/status.js";
 import { keptFilesStatus } from "../space/kept-files.js";
 import type { NodeParts } from "./node-parts.js";
 
-/** The parts that a node's status describes. */
-export type StatusParts = Pick<
-  NodeParts,
-  | "id"
-  | "config"
-  | "options"
-  | "runtime"
-  | "startedAt"
-  | "files"
-  | "slowness"
-  | "isClosing"
-  | "identity"
-  | "peers"
-  | "groups"
-  | "listed"
-  | "system"
-  | "rotation"
-  | "credentials"
-  | "users"
-  | "transport"
-  | "connectionBudget"
-  | "http"
-  | "etcd"
->;
-
 /**
  * Updates the node's membership state (../identity/member-state.ts), and returns it. A node that was added to a running
  * cluster is "catching-up" until every group has given it its intended role, and then a "member".
  */
-function refreshMemberState({ id, identity, groups, system }: StatusParts): MemberState {
+function refreshMemberState({ id, identity, groups, system }: NodeParts): MemberState {
   const wasNeverAdded = addedAt(identity.state) === null;
   if (wasNeverAdded) return identity.state;
 
@@ -69,7 +44,7 @@ export function isSystemDormant({ groups }: Pick<NodeParts, "groups">): boolean 
 }
 
 /** Returns the node's status. As a side effect, it brings the membership state up to date. */
-export function nodeStatus(parts: StatusParts): NodeStatus {
+export function nodeStatus(parts: NodeParts): NodeStatus {
   const newest = newestClusterVersion(parts.runtime);
   const { clusterId, enableDataPersistence, maxClusterVersion = newest } = parts.config;
   const transport = parts.transport;
@@ -160,7 +135,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
 }
 
 /** Returns the status of every node, sorted by id. The peers are queried over the existing connections. */
-export async function clusterStatus(parts: StatusParts): Promise<Sample[]> {
+export async function clusterStatus(parts: NodeParts): Promise<Sample[]> {
   const { host, port } = parts.config.address;
   // Port 0 lets the operating system choose a port, so only the listener knows the real address.
   const address = port === 0 ? addressText(parts.transport.address) : addressText({ host, port });

@@ -179,7 +179,7 @@ export class CommandSender implements Sender {
 
   #followHint(hint: number | undefined): void {
     // Other sessions write too, and large requests of this session would delay them.
-    if (hint === OTHERS_WRITE_HINT) this.#options.window.resetRequestBytes();
+    if (hint === OTHERS_WRITE_HINT) this.#options.window.requestSize.reset();
 
     // Other clients are waiting for a session.
     if (hint === LEAVE_HINT) {

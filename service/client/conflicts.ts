@@ -102,19 +102,13 @@ export class Conflicts {
 }
 
 /**
- * Holds a call's keys in `barriers`, and those that it only increments in `increments`. Prepends the new links to the
- * list `held`, and returns that list.
+ * Holds a call's keys in `barriers`, and those that it only increments in `increments`. Returns the list of the new
+ * links.
  */
-function holdAll(
-  ticket: Ticket,
-  { key, span }: Call,
-  barriers: Barriers,
-  increments: Barriers,
-  held?: LinkList,
-): LinkList {
-  if (span === undefined) return barriers.hold(ticket, key as string, AS_KEY, held);
+function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers, increments: Barriers): LinkList {
+  if (span === undefined) return barriers.hold(ticket, key as string, AS_KEY, undefined);
 
-  let links = held;
+  let links: LinkList;
   const incrementedKeys = span[Internal.commuting];
   for (const each of span.keys) {
     const table = incrementedKeys?.has(each) === true ? increments : barriers;

@@ -62,7 +62,7 @@ export class Pipeline {
 
   /** If the head is pipelined, a new command need not wait for its reply. */
   onQueued(command: Call): void {
-    this.#options.window.onCommand(command.owner);
+    this.#options.window.requestSize.onCommand(command.owner);
     this.#noteOverlap(command);
 
     if (this.#isFillScheduled || this.#head === undefined) return;
@@ -89,7 +89,7 @@ export class Pipeline {
   /** Returns the batcher's next request. Those that were sent early come before the backlog. */
   nextRequest(): Request {
     const { clock, window } = this.#options;
-    window.beginRequest(clock.now());
+    window.requestSize.beginRequest(clock.now());
     this.#unsent = this.#shift() ?? this.#backlog.takeRequest();
     return this.#unsent;
   }

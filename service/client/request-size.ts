@@ -35,6 +35,7 @@ export class RequestSize {
     this.#lastClient = client;
   }
 
+  /** Call it before reading `bytes` for a session's next request. */
   beginRequest(nowMs: number): void {
     if (this.#hasClientChanged) this.#clientChangedAtMs = nowMs;
     this.#hasClientChanged = false;

@@ -13,7 +13,7 @@ import { voteResult } from "../../consensus/index.js";
 import { ATTEMPT_TIMEOUT_MS, AttemptTimeout } from "./attempt-timeout.js";
 import type { BatcherOptions, BatcherView } from "./batcher-options.js";
 import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
-import type { RequestKind } from "./last-replies.js";
+import type { RequestKind } from "./stall-detector.js";
 import { StateMachineError } from "../errors.js";
 import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
 
@@ -111,7 +111,7 @@ export class RpcSender implements CopySender {
 
   /** Ends the current attempt of a request that will not be sent again. */
   giveUp(): void {
-    this.#options.servers.lastReplies.onGivenUp(this.#requestKind);
+    this.#options.servers.lastReplies.stalls.onGivenUp(this.#requestKind);
     this.endAttempt();
   }
 
@@ -164,7 +164,7 @@ export class RpcSender implements CopySender {
     // Record the wait, so that a timeout error can say which server has been silent, and since when. A healthy server
     // holds a long poll, so no result is due for one yet.
     servers.lastReplies.onSent(target, sentAt);
-    if (!this.isLongPoll) servers.lastReplies.onResultDue(this.#requestKind, target, sentAt);
+    if (!this.isLongPoll) servers.lastReplies.stalls.onResultDue(this.#requestKind, target, sentAt);
 
     // The failure detector ends the attempt early if it finds that another server has become the leader.
     servers.failover.add(copy, sentAt);
@@ -222,9 +222,9 @@ export class RpcSender implements CopySender {
     const { lastReplies } = copy.servers;
     lastReplies.onReply(copy.target, reply);
     if (reply?.[0] === Status.ok || reply?.[0] === Status.denied) {
-      lastReplies.onResult(this.#requestKind);
+      lastReplies.stalls.onResult(this.#requestKind);
     } else if (this.#inFlight === copy) {
-      lastReplies.onResultDue(this.#requestKind, copy.target, nowMs);
+      lastReplies.stalls.onResultDue(this.#requestKind, copy.target, nowMs);
     }
   }
 

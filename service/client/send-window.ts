@@ -42,12 +42,12 @@ export class SendWindow {
   rttMs = 0;
   /** @internal The bytes of the current request of each of the pool's batchers, which all queue for the same link. */
   currentBytes = 0;
+  readonly requestSize: RequestSize = new RequestSize();
   #hasSample = false;
   /** The size of the window. */
   #maxBytes = INITIAL_BYTES;
   #bytesInFlight = 0;
   #requestsInFlight = 0;
-  readonly #requestSize = new RequestSize();
 
   get isLinkLong(): boolean {
     return this.rttMs >= LONG_RTT_MS;
@@ -55,22 +55,7 @@ export class SendWindow {
 
   /** @internal The size up to which the next request may batch commands. */
   get requestBytes(): number {
-    return this.isLinkLong ? BASE_REQUEST_BYTES : this.#requestSize.bytes;
-  }
-
-  /** @internal Records that a client has queued a command. */
-  onCommand(client: object): void {
-    this.#requestSize.onCommand(client);
-  }
-
-  /** @internal Call it before reading `requestBytes` for a session's next request. */
-  beginRequest(nowMs: number): void {
-    this.#requestSize.beginRequest(nowMs);
-  }
-
-  /** @internal Makes the next request no larger than the base size. */
-  resetRequestBytes(): void {
-    this.#requestSize.reset();
+    return this.isLinkLong ? BASE_REQUEST_BYTES : this.requestSize.bytes;
   }
 
   hasRoom(bytes: number): boolean {
@@ -92,7 +77,7 @@ export class SendWindow {
    * can raise the estimate `rttMs`. It also sets the size of the next request.
    */
   sample(bytes: number, rttMs: number): void {
-    this.#requestSize.onRoundTrip(bytes, rttMs);
+    this.requestSize.onRoundTrip(bytes, rttMs);
 
     const isSlower = rttMs > this.rttMs;
     if (isSlower && bytes > MAX_SAMPLE_BYTES) return;

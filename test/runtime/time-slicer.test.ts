@@ -51,17 +51,6 @@ test("a job waits once, and a job that defers itself runs once per turn", () => 
   expect(slicer.isWaiting(job)).toBe(true);
 });
 
-test("one paused caller continues per turn", async () => {
-  const { slicer, turn } = manual(10);
-  const resumed: number[] = [];
-  for (const i of [1, 2]) void slicer.pause().then(() => resumed.push(i));
-  for (const expected of [[1], [1, 2]]) {
-    turn();
-    await Promise.resolve();
-    expect(resumed).toEqual(expected);
-  }
-});
-
 test("a job that throws does not strand the others, and clear cancels the next turn", () => {
   const { slicer, turns, turn } = manual(10);
   slicer.defer(() => {

@@ -11,7 +11,7 @@
 
 import { watchDeadline } from "../../../runtime/index.js";
 import { fail, PositionQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
-import { isRefusal, KeyValueAt, QueryKind } from "../../commands.js";
+import { isCompacted, isRefusal, KeyValueAt, QueryKind } from "../../commands.js";
 import type { Compacted, EntryResult, ResultOf, Value } from "../../commands.js";
 import { CompactedError } from "../../errors.js";
 import { remainingOptionsOf } from "../calls.js";
@@ -190,10 +190,6 @@ export class Answerer {
 function pendingCallOf(loggedGet: LoggedGet | undefined): Call | undefined {
   if (loggedGet === undefined || loggedGet.call.isOver) return undefined;
   return loggedGet.call;
-}
-
-function isCompacted(result: EntryResult | Compacted): result is Compacted {
-  return result.length === 1;
 }
 
 /** Whether the state that a query has found, at `revision` or later, is known to have been the state at `revision`. */

@@ -5,7 +5,7 @@
 // If a read cannot see the revision at all, that is a *conflict*, and the function must run again.
 
 import { KeyMap } from "../../../runtime/index.js";
-import { Field, KeyValueAt, RangeConditionAt } from "../../commands.js";
+import { Field, isCompacted, KeyValueAt, RangeConditionAt } from "../../commands.js";
 import type { Compacted, Condition, EntryResult, ListResult, RangeCondition, TimedKeyValue } from "../../commands.js";
 import type { Range } from "../ranges/ranges.js";
 import { RangePager } from "./range-pager.js";
@@ -111,8 +111,6 @@ function unchanged(key: string, row: TimedKeyValue | null): Condition {
 }
 
 /** The reply for a compacted revision is the only one with a single element. */
-const isCompacted = (result: Found | Compacted): result is Compacted => result.length === 1;
-
 const revisionOf = ([revision]: Found): number => revision;
 
 /** Identifies a listed range, so that listing it twice gives one condition. */

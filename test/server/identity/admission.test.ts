@@ -259,7 +259,10 @@ test("the admission filter passes only messages between nodes that know each oth
   const service = new AdmissionFilter(two).service(makeService("Raft", { Ask: (args: unknown) => ({ heard: args }) }));
   const handler = service.handlers.get("Ask")!;
   let caller = { role: "node", name: "1" } as const as Caller;
-  const end = new AdmissionFilter(one).end({ call: async (_, args) => handler(args, caller) as never }, 2);
+  const end = new AdmissionFilter(one).end(
+    { call: async (_, args) => handler(args, caller) as never },
+    { id: 2, incarnation: "" },
+  );
   const ask = (): Promise<unknown> => end.call("Raft.Ask", "hello");
   const refused = { code: "NOT_ADMITTED" };
   await one.meet(2, two.incarnation, false);
