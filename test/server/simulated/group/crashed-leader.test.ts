@@ -9,6 +9,10 @@ import { seedsOf } from "../../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
 const LOCAL = { conditions: { delayMs: [0.2, 0.4] }, disk: { syncMs: [2, 4] } };
+/** The longest pause of a client between two rounds of attempts (service/client/retry-loop.ts). */
+const MAX_BACKOFF_MS = 100;
+/** Under `LOCAL`, an attempt at each node and the commit of a write take less than this. */
+const ROUND_AND_COMMIT_MS = 10;
 
 /** Waits until the connections have lasted, and returns the leader's id and a client that has found it. */
 async function settle(cluster) {
@@ -99,10 +103,15 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
         { ...LOCAL, settings: { engine } },
       );
 
-    test("a write resumes within 150 ms of the leader's crash", () =>
+    // The followers give a peer that hangs up 50 ms to connect again. Meanwhile the client's backoff grows, and it may
+    // begin a wait of up to `MAX_BACKOFF_MS` just before the election ends.
+    test("a crashed leader is replaced within 100 ms, and a write resumes at the client's next attempt", () =>
       proxiedStory(async (cluster, { clerk, id }) => {
         cluster.crash(id);
-        expect(await msOf(cluster, clerk.put("k", "v"))).toBeLessThan(150);
+        const write = msOf(cluster, clerk.put("k", "v"));
+        const electionMs = await msOf(cluster, cluster.leader());
+        expect(electionMs).toBeLessThan(100);
+        expect(await write).toBeLessThan(electionMs + MAX_BACKOFF_MS + ROUND_AND_COMMIT_MS);
         const { peers } = cluster.node((id % 3) + 1).status();
         expect(peers.find((peer) => peer.id === id).error).not.toContain("ECONNREFUSED");
       }));
