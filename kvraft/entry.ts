@@ -50,14 +50,20 @@ export function entryOf(row: TimedKeyValue | null): Entry | null {
   return remainingMs === undefined ? entry : addLeaseFields({ ...entry, remainingMs }, ttlMs, id);
 }
 
-/**
- * Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it.
- * @throws VersionError if it lacks the time left, as from 0.13.0 at cluster version 2. The key would look permanent.
- */
+/** Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it. */
 export function entryOfResult([, row, ttlMs, id]: EntryResult): Entry | null {
   const entry = entryOf(row);
-  if (ttlMs !== undefined && entry?.remainingMs === undefined) throw belowServingVersion();
   return entry && addLeaseFields(entry, ttlMs, id);
+}
+
+/**
+ * Like `entryOfResult`, for a call that returns the whole entry to the program.
+ * @throws VersionError if it lacks the time left, as from 0.13.0 at cluster version 2. The key would look permanent.
+ */
+export function wholeEntryOf(result: EntryResult): Entry | null {
+  const entry = entryOfResult(result);
+  if (entry?.ttlMs !== undefined && entry.remainingMs === undefined) throw belowServingVersion();
+  return entry;
 }
 
 function addLeaseFields(entry: Entry, ttlMs: number | undefined, id: number | undefined): Entry {

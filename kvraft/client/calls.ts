@@ -5,7 +5,7 @@ import { type CallOptions, type Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
 import { isRefusal, LOCKS, OpAt, QueryKind } from "../commands.js";
 import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
-import { entryOfResult, type Entry } from "../entry.js";
+import { entryOfResult, wholeEntryOf, type Entry } from "../entry.js";
 import { errorOfRefusal, NotTextError } from "../errors.js";
 import { checkKey } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
@@ -41,6 +41,7 @@ export function query<const Q extends Query>(
 /** In a query, this stands for the store's latest revision. */
 const LATEST_REVISION = 0;
 
+/** `reads` is set if the caller needs only the value or the version, and not the whole entry. */
 export async function readEntry(
   client: StoreClient,
   name: string,
@@ -52,7 +53,7 @@ export async function readEntry(
   const result = await query(client, [QueryKind.entry, key, LATEST_REVISION], readOptionsOf(name, options, key, reads));
   const [revision] = result;
   options?.onRevision?.(revision);
-  return entryOfResult(result);
+  return reads === undefined ? wholeEntryOf(result) : entryOfResult(result);
 }
 
 // ---- The options of a request ---------------------------------------------------------------------------------------

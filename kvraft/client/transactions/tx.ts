@@ -3,7 +3,7 @@
 
 import { Internal, InvalidArgumentError } from "../../../runtime/index.js";
 import { INCREMENT_STEP, keepsLease, ListFlag, OpKind, PutAt, type Value } from "../../commands.js";
-import { entryOf, entryOfResult, type Entry } from "../../entry.js";
+import { entryOf, wholeEntryOf, type Entry } from "../../entry.js";
 import { checkSurplus, isArrayCallback } from "../../surplus-arguments.js";
 import { checkArguments, checkKey, checkValue, Known } from "../arguments.js";
 import type { DeleteBounds, RangeOptions } from "../call-options.js";
@@ -62,13 +62,13 @@ export class Tx implements Transaction {
 
   async get(key: string, ...surplus: unknown[]): Promise<string> {
     checkOnlyKey("tx.get", key, surplus);
-    const value = this.#isBuffered(key) ? this.#readBuffered(key) : (await this.entry(key))?.value;
+    const value = this.#isBuffered(key) ? this.#readBuffered(key) : await this.#readStored(key);
     return value === undefined ? "" : textOf("get", key, value);
   }
 
   async getJSON<T>(key: string, ...surplus: unknown[]): Promise<T | null> {
     checkOnlyKey("tx.getJSON", key, surplus);
-    const value = this.#isBuffered(key) ? this.#readBuffered(key) : (await this.entry(key))?.value;
+    const value = this.#isBuffered(key) ? this.#readBuffered(key) : await this.#readStored(key);
     return value === undefined ? null : (fromJson("tx.getJSON", key, value) as T);
   }
 
@@ -84,6 +84,14 @@ export class Tx implements Transaction {
     return valueAfter(this.#writes.deciding(key), /* stored */ undefined);
   }
 
+  /** Returns the stored value of a key, after the increments that are buffered now. */
+  async #readStored(key: string): Promise<Value | undefined> {
+    this.#checkKeyAndOpen(key);
+    const written = this.#writes.deciding(key);
+    const [_revision, row] = await this.#lateWork.keepOpenFor(this.#reads.readKey(key));
+    return valueAfter(written, entryOf(row)?.value);
+  }
+
   /** This reads the store even for a buffered key, because an entry has the stored version and revisions. */
   async entry(key: string, ...surplus: unknown[]): Promise<Entry | null> {
     checkOnlyKey("tx.entry", key, surplus);
@@ -92,7 +100,7 @@ export class Tx implements Transaction {
     const written = this.#writes.deciding(key);
 
     const found = await this.#lateWork.keepOpenFor(this.#reads.readKey(key));
-    if (written.length === 0) return entryOfResult(found);
+    if (written.length === 0) return wholeEntryOf(found);
 
     const [_revision, row] = found;
     const stored = entryOf(row);

@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 
 import { ListResultAt, QueryKind } from "../../../kvraft/commands.js";
 import { countKeys, deleteRangeOnCommit, incrementOnCommit } from "../../../kvraft/index.js";
+import { readValue, unwrappedCoreOf } from "../../../kvraft/internal.js";
 import { Status } from "../../../service/messages.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 
@@ -102,12 +103,20 @@ test.each([false, true])("a page in UTF-16 order fails, also if its last key is 
   }),
 );
 
-test("an entry fails if it has a TTL but no time left, as at cluster version 2", () =>
+test("if a reply has a TTL but no time left, as at cluster version 2, only a read of the whole entry fails", () =>
   clerkStory(1, { size: 1 }, async ({ clerk, tap }) => {
-    await clerk.put("t", "", { ttlMs: 60_000 });
+    await clerk.put("t", "7", { ttlMs: 60_000 });
     tap.onReply = (reply, { method }) => {
       if (reply?.[0] !== Status.ok || !method.endsWith("Ask")) return reply;
       return reply.with(2, [reply[2][0].with(1, reply[2][0][1].slice(0, -1))]);
     };
     await expect(clerk.entry("t")).rejects.toMatchObject(TOO_LOW);
+    await expect(clerk.transaction((tx) => tx.entry("t"))).rejects.toMatchObject(TOO_LOW);
+
+    const onRevision = () => {};
+    expect(await clerk.get("t", { onRevision })).toBe("7");
+    expect(await clerk.read("t", { onRevision })).toMatchObject({ value: "7" });
+    expect(await clerk.transaction((tx) => tx.get("t"))).toBe("7");
+    expect(await clerk.transaction((tx) => tx.getJSON("t"))).toBe(7);
+    expect(await readValue(unwrappedCoreOf(clerk), "t", {})).toMatchObject({ value: "7" });
   }));
