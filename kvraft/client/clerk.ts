@@ -178,7 +178,7 @@ export class KVClerk implements Clerk {
 
   transaction = this.#method("transaction", async (body, options = {}) => {
     if (typeof body !== "function") throw mustBe("the body of a transaction", "a function", body);
-    return await runTransaction(this.#core.transactions, "transaction", body, options);
+    return await runTransaction(this.#core.transactions, body, options);
   });
 
   compare = this.#method("compare", async (comparisons, then, otherwise = [], options = {}) => {

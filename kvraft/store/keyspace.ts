@@ -10,8 +10,8 @@
 // A wait queue is the set of keys under a lock's prefix. A *dedicated* lease belongs to one key, and ends
 // with it. A method that returns `Steps` is a generator, which yields where the server may pause it.
 //
-// The *cluster version* selects the behaviour on which all replicas have agreed. Each feature that this file checks
-// with `supports` came with version 2, so each check tells version 1 from all later ones.
+// The *cluster version* selects the behaviour on which all replicas have agreed. `followsOldRule` tells
+// whether a log entry of an earlier version must still be applied as it was then.
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { followsOldRule, type ApplyContext } from "../../service/internal.js";
@@ -363,7 +363,7 @@ export class Keyspace {
     return count;
   }
 
-  /** Detaches a deleted item's key from its lease. If the lease no longer exists, `detachStored` does nothing. */
+  /** Detaches a deleted item's key from its lease. If the lease no longer exists, it does nothing. */
   #detachGarbage({ key, lease }: Item): void {
     // A lease without keys is a new one that reuses the id.
     if (this.leases.get(lease)?.keyCount === 0) return;

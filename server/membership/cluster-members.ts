@@ -257,11 +257,12 @@ export class ClusterMembers {
     call.state = `node ${leader} has not answered yet`;
     const reply = await this.#cluster.call(leader, "ChangeMembers", request, REQUEST_TIMEOUT_MS).catch((error) => {
       if (!(error instanceof KvraftError)) throw error;
-      return { ok: false, code: error.code, exactCode: error.code, message: error.message } as const;
+      return { ok: false, code: error.code, message: error.message } as const;
     });
     if (reply.ok) return reply.change as MemberReply;
 
-    const refusal = REFUSALS.find((code) => code === (reply.exactCode ?? reply.code));
+    const errorCode = "exactCode" in reply ? reply.exactCode : reply.code;
+    const refusal = REFUSALS.find((code) => code === errorCode);
     if (refusal !== undefined) {
       call.refusedAtMs ??= clock.now();
       // A refusal may be temporary if a node is silent, or if the leader may not have reconnected to a node yet.

@@ -1,7 +1,7 @@
 import { Internal, InvalidArgumentError } from "../../runtime/index.js";
 import { VersionError } from "../errors.js";
 import { OkReplyAt, Status } from "../messages.js";
-import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
+import { versionTooLow, type VersionReport } from "../versions.js";
 import type { BatcherOptions } from "./batcher-options.js";
 import { fail, type Call } from "./call.js";
 import type { RpcSender } from "./rpc-sender.js";
@@ -47,7 +47,7 @@ export class VersionCheck {
     // Read `servers` only now, because member discovery may have replaced the list during the request.
     const { servers } = this.#options;
     const report = reply[OkReplyAt.answers] as VersionReport;
-    const versionInForce = report[VERSION_IN_FORCE_AT] ?? FIRST_RULES;
+    const versionInForce = report[VERSION_IN_FORCE_AT];
     servers.rules = Math.max(servers.rules, versionInForce);
 
     for (const call of calls.filter(this.isTooNew)) {

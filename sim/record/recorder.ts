@@ -168,7 +168,7 @@ export class RunRecorder {
 
   /**
    * @internal Records what a request is for. This affects only messages of an unknown protocol, whose purpose the
-   * inspector would otherwise guess from the method's name.
+   * visualizer would otherwise guess from the method's name.
    */
   classify(message: number, purpose: "vote" | "replication"): void {
     const data = this.#data[message] as unknown[];

@@ -18,17 +18,14 @@ import { StaleReads } from "./stale-reads.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { errorOfIncrement } from "./write-buffer.js";
 
-/** What all requests of a transaction have in common. `name` is the call's name in error messages. */
-interface Caller {
-  readonly name: string;
-  readonly signal: AbortSignal | undefined;
-}
+/** The name of the Clerk's method, for error messages. */
+export const CALL_NAME = "transaction";
 
 export class Requests {
   /** The key of the latest request. In a sharded store, it tells which shard a timeout is about. */
   lastKey: string | undefined;
   readonly #context: TransactionContext;
-  readonly #caller: Caller;
+  readonly #signal: AbortSignal | undefined;
   readonly #order: TransactionOrder;
   readonly #contender: Contender;
   /**
@@ -40,9 +37,14 @@ export class Requests {
   /** The client's record of the latest request, which `#onBegin` gets before `query` or `submit` returns. */
   #lastCall: Call | undefined;
 
-  constructor(context: TransactionContext, caller: Caller, order: TransactionOrder, contender: Contender) {
+  constructor(
+    context: TransactionContext,
+    signal: AbortSignal | undefined,
+    order: TransactionOrder,
+    contender: Contender,
+  ) {
     this.#context = context;
-    this.#caller = caller;
+    this.#signal = signal;
     this.#order = order;
     this.#contender = contender;
   }
@@ -82,7 +84,7 @@ export class Requests {
     this.#contender.onCommitAnswered();
 
     if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
-    const [isCommitted, revision] = accepted(this.#caller.name, onlyKeyOf(ops), result);
+    const [isCommitted, revision] = accepted(CALL_NAME, onlyKeyOf(ops), result);
     if (!isCommitted) return null;
     this.#context.contention.heldCommits.cancelReadersOf(ops);
     return revision;
@@ -112,14 +114,14 @@ export class Requests {
   /** Returns the options for a request on one `key`, or on the keys and prefixes of `span`. */
   #optionsFor(key?: string, span?: KeysAndPrefixes): InternalCallOptions {
     return {
-      name: this.#caller.name,
+      name: CALL_NAME,
       key,
       span,
       route: this.#route,
       claim: this.#order.claim,
       // The client accepts the request even if it has begun to close since the transaction began.
       isTracked: true,
-      signal: this.#caller.signal,
+      signal: this.#signal,
       onBegin: this.#onBegin,
     } as InternalCallOptions;
   }

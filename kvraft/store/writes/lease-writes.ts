@@ -78,7 +78,7 @@ export class LeaseWrites {
     const item = keys.items.get(key);
 
     // The lease can be a packed record only if it gets no keep-alives, and if the TTL clock has accepted this command's
-    // timestamp, which sets `epoch`. Otherwise it is a JavaScript object, which needs room on the heap.
+    // timestamp, which sets `commandEpoch`. Otherwise it is a JavaScript object, which needs room on the heap.
     const isObject = getsKeepAlives || leases.ttlClock.commandEpoch === undefined;
     const refusal = isObject ? leaseObjectRefusalOf(keys, item, context) : null;
     if (refusal !== null) return refusal;
