@@ -1,14 +1,17 @@
 // Says which commands may use the reserve of a full store (service/server/reserve.ts), and how much of it.
 //
-// Jobs and locks are what empties a store. A program may grant a lease for each key that it then fails to put, and any
-// number of callers may wait for a lock. So each kind leaves a part of the reserve to the next.
+// Jobs, locks and the workers of a queue are what empties a store. A program may grant a lease for each key that it
+// then fails to put, and any number of callers may wait for a lock. So each kind leaves a part of the reserve to the
+// next.
 
 import { addsData, stepsIn } from "../command-table.js";
-import { isInQueue, isQueueKey, JOBS, OpAt, OpKind, PutForAt, type TransactionOp, type WriteOp } from "../commands.js";
+import { isInQueue, isQueueKey, JOBS, OpAt, OpKind, PutForAt, TransactionAt } from "../commands.js";
+import { QUEUE_TASKS, QUEUE_WORKERS, type TransactionOp, type WriteOp } from "../commands.js";
 import { branchesOf, StepKind, type EtcdStep } from "../etcd-commands.js";
+import type { TransactionWrite } from "../store/transactions.js";
 
 /** The fraction of the reserve that a command may fill. */
-export const ReserveShare = { ordinary: 0, lease: 1 / 2, lock: 3 / 4, job: 1 } as const;
+export const ReserveShare = { ordinary: 0, finish: 1 / 4, lease: 1 / 2, lock: 3 / 4, job: 1 } as const;
 
 /** A job's own keys, unlike those of its wait queue, have a dot after the job's name. */
 const JOB_KEY = /\/\.(last|schedule|poll|outage|clock\.[^/]*)$/;
@@ -28,7 +31,7 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
       return key.startsWith(JOBS) ? ReserveShare.job : ReserveShare.lock;
     }
     case OpKind.transaction:
-      return lowest(stepsIn(op).map(reserveShareOf));
+      return shareOfTransaction(op);
     case OpKind.etcdTxn: {
       const [, success, failure] = branchesOf(op);
       return lowest([...success, ...failure].map(shareOfEtcdStep));
@@ -38,7 +41,20 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
   }
 }
 
+/**
+ * A work queue's transactions are known by their conditions. Those on a worker's key write claims or move tasks, and
+ * need little room for a short time. One on a task's key is a `finish`, which has a program's own writes too.
+ */
+function shareOfTransaction(op: TransactionWrite): number | undefined {
+  const share = lowest(stepsIn(op).map(reserveShareOf));
+  if (share === undefined) return undefined;
+  const conditions = op[TransactionAt.conditions];
+  if (conditions.some(([key]) => key.includes(QUEUE_WORKERS))) return ReserveShare.job;
+  return conditions.some(([key]) => key.includes(QUEUE_TASKS)) ? ReserveShare.finish : share;
+}
+
 function shareOfKey(key: string): number {
+  if (key.includes(QUEUE_WORKERS)) return ReserveShare.lease;
   return key.startsWith(JOBS) && JOB_KEY.test(key) ? ReserveShare.job : ReserveShare.ordinary;
 }
 
