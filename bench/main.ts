@@ -59,6 +59,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "openStore beside SQLite and lmdb",
     programs: [new URL("./embedded.js", import.meta.url)],
   },
+  queue: { about: "the work queue beside BullMQ", programs: [new URL("./queue.js", import.meta.url)] },
   "small-store": {
     about: "the memory and the restart of a store with 100 keys, after a million writes; starts after a load",
     programs: [new URL("./small-store.js", import.meta.url)],

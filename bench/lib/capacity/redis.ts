@@ -61,6 +61,20 @@ async function put(port: number, { from, to, keys, isBulk, hasTtl }: Puts): Prom
   return slowestMs;
 }
 
+export async function startRedis(port: number, directory: string): Promise<Child> {
+  const server = new Child("redis-server", [
+    "--bind",
+    LOOPBACK,
+    "--port",
+    String(port),
+    "--dir",
+    directory,
+    ...DURABLE,
+  ]);
+  await untilAnswers(server, () => command(port, "GET", READY_KEY));
+  return server;
+}
+
 export async function redis(folder: string): Promise<System<Puts>> {
   // This cluster only provides the directory.
   const place = new LocalCluster({ script: "", folder, nodes: [] });
@@ -73,9 +87,7 @@ export async function redis(folder: string): Promise<System<Puts>> {
   };
   return {
     async start() {
-      const args = ["--bind", LOOPBACK, "--port", String(port), "--dir", place.directory, ...DURABLE];
-      server = new Child("redis-server", args);
-      await untilAnswers(server, () => command(port, "GET", READY_KEY));
+      server = await startRedis(port, place.directory);
       return server.pid;
     },
     kill: async () => server?.kill(),

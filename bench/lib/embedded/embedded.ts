@@ -131,10 +131,11 @@ export const OPEN = {
   },
 } satisfies Record<string, (dir: string, path: string) => Promise<Embedded>>;
 
-/** Installs "name@version" below a folder unless it is there, and returns the path of the package. */
-export function install(folder: string, spec: string): string {
+/** Installs "name@version" below a folder with its peers, unless it is there. Returns the path of the package. */
+export function install(folder: string, spec: string, ...peers: string[]): string {
   const prefix = resolve(folder, spec);
   const path = join(prefix, "node_modules", spec.slice(0, spec.indexOf("@")));
-  if (!existsSync(path)) execFileSync("npm", ["install", "--silent", "--ignore-scripts", "--prefix", prefix, spec]);
+  const args = ["install", "--silent", "--ignore-scripts", "--prefix", prefix, spec, ...peers];
+  if (!existsSync(path)) execFileSync("npm", args);
   return path;
 }
