@@ -76,6 +76,16 @@ export { awaitEntry, readValue, unwrappedCoreOf } from "./client/shortcuts.js";
 export { Surveyor } from "./client/surveyor.js";
 export { fromJson } from "./client/json.js";
 
+// For the work queue, which checks its arguments and treats errors as the Clerk does.
+export { checkCallback, closeOptionsOf } from "./client/arguments.js";
+export { newLeaseId } from "./client/ids.js";
+export { codeOf, isFatal } from "./client/jobs/reporter.js";
+export { toJson } from "./client/json.js";
+export { bindMethods } from "./client/leases/bind-methods.js";
+export { checkOnRead } from "./client/leases/checked-signal.js";
+export { MIN_KEEP_ALIVE_TTL_MS, checkTtl } from "./client/leases/lease.js";
+export { isQueueKey, QUEUE_TASKS, QUEUE_WORKERS, isText } from "./commands.js";
+
 // For users' tests: makes calls wait until a store has caught up with fake timers.
 export { fakeTimeGate } from "./client/fake-time-gate.js";
 

@@ -33,6 +33,7 @@ const START = {
   testing: "simulateStore SimulatedCluster checkStateMachine",
   labs: "Raft RaftOptions Persister KVServer Clerk",
   server: "openStore StoreOptions connect KvClient startNode KvNode",
+  queue: "openQueue Queue Task WorkOptions",
   keyv: "KeyvKvraft",
   unstorage: "kvraftDriver default",
   "express-session": "sessionStore",

@@ -20,6 +20,7 @@ import { pacingMutants } from "./bugs/pacing.js";
 import { paxosMutants } from "./bugs/paxos.js";
 import { registerMutants } from "./bugs/paxos-registers.js";
 import { progressMutants } from "./bugs/progress.js";
+import { queueMutants } from "./bugs/queue.js";
 import { regressionMutants } from "./bugs/regressions.js";
 import { logMutants } from "./bugs/replication.js";
 import { revisionMutants } from "./bugs/revisions.js";
@@ -45,6 +46,7 @@ const bugs: readonly Mutant[] = [
   ...memberSweepMutants,
   ...orderAndVersionMutants,
   ...pacingMutants,
+  ...queueMutants,
   ...registerMutants,
   ...paxosMutants,
   ...logMutants,

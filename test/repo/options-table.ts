@@ -10,6 +10,7 @@ import configuredDriver, { kvraftDriver } from "../../adapters/unstorage.js";
 import * as kv from "../../kvraft/index.js";
 import { Network, Server } from "../../labrpc/index.js";
 import * as paxos from "../../paxos/index.js";
+import { openQueue } from "../../queue/index.js";
 import { makeRaft, Persister } from "../../raft/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
@@ -86,6 +87,12 @@ const onlyRuntime = (runtime: Runtime) => ({ runtime });
 const ofShards = (runtime: Runtime) => ({ map: kv.makeClerk(ends(runtime), { runtime }), endsOf: () => [], runtime });
 
 const store = (runtime: Runtime) => server.openStore({ runtime });
+const queue = async (runtime: Runtime) => openQueue(await store(runtime), "q");
+async function task(runtime: Runtime): Promise<object> {
+  const tasks = await queue(runtime);
+  await tasks.add(1);
+  return new Promise((resolve) => tasks.work((running) => new Promise(() => resolve(running))));
+}
 const client = (runtime: Runtime) => server.connect(ofConnect(runtime));
 const ofClerk =
   (name: string, sample: CallSample): Row =>
@@ -134,6 +141,9 @@ export const TABLE: Record<string, Row> = {
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
   "Transaction.putJSON": inTransaction((tx, options) => tx.putJSON("k", 1, options)),
+  ...methods("Queue", queue, { add: [1], counts: [], deadLetters: [], retry: ["key"], work: [nothing] }),
+  ...methods("Task", task, { finish: [nothing] }),
+  ...methods("Worker", async (runtime) => (await queue(runtime)).work(nothing), { close: [] }),
   ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
   startKVServer: withRequired(ofServer, (options) => kv.startKVServer(options)),
 

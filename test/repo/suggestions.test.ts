@@ -15,7 +15,7 @@ import { anchorsOf, readText, ROOT } from "../harness/documents.js";
 import { kvraft } from "../harness/process/command-line.js";
 
 const FOLDERS =
-  "adapters consensus etcd kvraft raft runtime server service shards storage transport tools/cli tools/dashboard tools/demo tools/labs/student";
+  "adapters consensus etcd kvraft queue raft runtime server service shards storage transport tools/cli tools/dashboard tools/demo tools/labs/student";
 const filesIn = (folder: string, ending: string): string[] => {
   const names = readdirSync(join(ROOT, folder), { recursive: true, encoding: "utf8" });
   return names.flatMap((name) => (name.endsWith(ending) ? `${folder}/${name}` : []));

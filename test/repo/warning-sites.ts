@@ -8,7 +8,7 @@ import ts from "@typescript/typescript6";
 import { readText, ROOT } from "../harness/documents.js";
 
 const FOLDERS =
-  "adapters consensus etcd kvraft labrpc paxos raft runtime server service shards sim storage testing transport tools/cli";
+  "adapters consensus etcd kvraft labrpc paxos queue raft runtime server service shards sim storage testing transport tools/cli";
 
 /** The functions that emit a warning. One with a name such as `warnOfSplit` calls one of these in turn. */
 const EMITTER = /^(#?warn|#?warnOnce|warnOfLoss|warnOutsideRun|emitWarning)$/;

@@ -23,6 +23,11 @@ const OF_THE_LIBRARY: Reasons = {
   "adapters/own-clerk.ts": {
     "could not close its client": "The client was idle, and the next call opens another.",
   },
+  "queue/reporter.ts": {
+    "pass onError to work": "A failed task is retried or kept as a dead letter, and a failed call is made again.",
+    "an error in its onError": "The error is the listener's own, and the task's outcome must still be stored.",
+    "a worker of the queue": "It passes the last two warnings on.",
+  },
   "kvraft/client/jobs/registry.ts": {
     "is already started in this process": "The job's lock lets only one of the two functions run.",
   },

@@ -8,6 +8,7 @@ import * as keyv from "../../adapters/keyv.js";
 import * as unstorage from "../../adapters/unstorage.js";
 import * as main from "../../index.js";
 import { coreOf, withDefaultTimeout, type Clerk } from "../../kvraft/internal.js";
+import * as queue from "../../queue/index.js";
 import { checkOptions, checkSettingNames, Internal, poll, type Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
 import { CLIENT_OPTIONS, withConfigErrors } from "../../server/internal.js";
@@ -27,6 +28,7 @@ const MODULES: Readonly<Record<string, object>> = {
   "kvraft/express-rate-limit": rateLimit,
   "kvraft/express-session": session,
   "kvraft/keyv": keyv,
+  "kvraft/queue": queue,
 };
 
 /** These exports of kvraft/server do no I/O of their own, so a service gets the real ones. */

@@ -9,6 +9,7 @@ const promised = {
   "kvraft/paxos": ["makePaxos", "makePaxosKV", "startAcceptor", "Proposer", "compareBallots"],
   "kvraft/service": ["startService", "Client"],
   "kvraft/kvraft": ["startKVServer", "makeClerk"],
+  "kvraft/queue": ["openQueue"],
   "kvraft/shards": ["startShardServer", "makeShardClerk", "ShardController", "rebalance"],
   "kvraft/testing": ["simulateStore", "checkStateMachine", "SeedFailedError"],
   "kvraft/labs": ["makeService", "Channel", "encode", "decode"],

@@ -22,6 +22,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   service: ["runtime", "labrpc", "storage", "consensus", "raft"],
   kvraft: ["runtime", "labrpc", "consensus", "service"],
   shards: ["runtime", "labrpc", "service", "kvraft"],
+  queue: ["runtime", "kvraft"],
   adapters: ["runtime", "kvraft", "server"],
   sim: ["runtime", "labrpc", "storage", "consensus", "raft", "service", "kvraft", "shards"],
   "sim/output": ["runtime"],
@@ -41,7 +42,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "tools/visualizer": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "sim/output", "tools/sweep"],
   "testing/network": ["runtime", "sim"],
-  "testing/services": ["", "runtime", "kvraft", "adapters", "sim", "server", "testing/network"],
+  "testing/services": ["", "runtime", "kvraft", "queue", "adapters", "sim", "server", "testing/network"],
   testing: [
     "runtime",
     "labrpc",

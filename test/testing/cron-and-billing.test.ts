@@ -10,15 +10,6 @@ import { withDefaultTimeout } from "../../kvraft/internal.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 
-interface WorkQueue {
-  readonly enqueue: (clerk: Clerk, task: number, options?: { delayMs: number }) => Promise<void>;
-  readonly work: (
-    clerk: Clerk,
-    handle: (task: number, signal: AbortSignal) => Promise<unknown>,
-    signal: AbortSignal,
-  ) => Promise<void>;
-}
-
 interface Cron {
   readonly PERIOD_MS: number;
   readonly scheduleReports: (
@@ -29,7 +20,6 @@ interface Cron {
 }
 
 const load = (name: string): Promise<unknown> => import(`../../examples/${name}.mjs`);
-const { enqueue, work } = (await load("work-queue")) as WorkQueue;
 const { PERIOD_MS, scheduleReports } = (await load("cron")) as Cron;
 const { BillingWorker, ORDERS } = await import("../../examples/billing/worker.mjs");
 
@@ -38,72 +28,6 @@ const PROCESSES = 3;
 const CHAOS_MS = 40_000;
 /** Long enough for the leases of crashed processes to expire, and for the others to catch up. */
 const RECOVERY_MS = 40_000;
-
-test.for([
-  ["stops", true],
-  ["goes on", false],
-] as const)("the work queue finishes each task once, if a handler %s when its lease ends", ([, obeys], { signal }) =>
-  simulateStore({ seeds: SEEDS, signal }, async (cluster) => {
-    const tasks = Array.from({ length: 30 }, (_, task) => task);
-    const handle = (task: number, lost: AbortSignal): Promise<string> =>
-      sleep(Math.random() * 3000, `done ${task}`, obeys ? { signal: lost } : {});
-    for (let i = 0; i < PROCESSES; i++) cluster.spawn((clerk) => work(clerk, handle, new AbortController().signal));
-
-    const clerk = cluster.clerk();
-    const chaos = cluster.chaos(CHAOS_MS);
-    for (const task of tasks) {
-      await enqueue(clerk, task);
-      await sleep(1000);
-    }
-    await chaos;
-    await sleep(RECOVERY_MS);
-
-    const { entries: results } = await clerk.list("mail/results/");
-    expect(results.map(({ value }) => value)).toEqual(tasks.map((task) => `done ${task}`));
-    expect(results.filter(({ created, modified }) => created !== modified)).toEqual([]);
-    expect((await clerk.list("mail/tasks/")).entries).toEqual([]);
-    expect((await clerk.list("mail/claims/")).entries).toEqual([]);
-  }),
-);
-
-test("the work queue delays a task without blocking others, and gives up after three attempts", ({ signal }) =>
-  simulateStore({ seeds: 1, signal }, async (cluster) => {
-    const attempts: number[] = [];
-    const handle = (task: number): Promise<string> => {
-      attempts.push(task);
-      return task === 2 ? Promise.reject(new Error("bounced")) : Promise.resolve("done");
-    };
-    cluster.spawn((clerk) => work(clerk, handle, new AbortController().signal));
-    const clerk = cluster.clerk();
-    await enqueue(clerk, 1, { delayMs: 20_000 });
-    await enqueue(clerk, 2);
-    await sleep(15_000);
-    expect(attempts).toEqual([2, 2, 2]);
-    expect((await clerk.list("mail/failed/")).entries).toMatchObject([
-      { value: '{"task":2,"error":"Error: bounced"}' },
-    ]);
-    await sleep(10_000);
-    expect(attempts).toEqual([2, 2, 2, 1]);
-  }));
-
-test("the work queue runs each task once, whatever its handler returns", ({ signal }) =>
-  simulateStore({ seeds: 1, signal }, async (cluster) => {
-    const storable = [undefined, { id: 7 }, 0, "text", Uint8Array.of(255)];
-    const results = [1n, "\ud83d", "x".repeat(17 << 20), () => {}, ...storable];
-    const handled: number[] = [];
-    const handle = async (task: number): Promise<unknown> => {
-      handled.push(task);
-      return results[task];
-    };
-    cluster.spawn((clerk) => work(clerk, handle, new AbortController().signal));
-    const clerk = cluster.clerk();
-    for (const task of results.keys()) await enqueue(clerk, task);
-    await sleep(15_000);
-    const valuesIn = async (prefix: string) => (await clerk.list(prefix)).entries.map(({ value }) => value);
-    expect(handled).toEqual([...results.keys()]);
-    expect(await valuesIn("mail/results/")).toEqual(["null", '{"id":7}', "0", "text", Uint8Array.of(255)]);
-    expect(await valuesIn("mail/failed/")).toHaveLength(results.length - storable.length);
-  }));
 
 /** Cuts a program off from 1.5 s after its start until its calls have timed out several times, and lets it recover. */
 async function runThroughOutage(cluster, main: (clerk: Clerk) => unknown): Promise<void> {
@@ -115,15 +39,7 @@ async function runThroughOutage(cluster, main: (clerk: Clerk) => unknown): Promi
   await sleep(RECOVERY_MS);
 }
 
-test("a worker of the queue outlasts an outage with the timeout that the guide recommends", ({ signal }) =>
-  simulateStore({ seeds: 1, signal }, async (cluster) => {
-    const clerk = cluster.clerk();
-    for (let task = 0; task < 10; task++) await enqueue(clerk, task);
-    await runThroughOutage(cluster, (own) => work(own, () => sleep(500, "sent"), new AbortController().signal));
-    expect((await clerk.list("mail/results/")).entries).toHaveLength(10);
-  }));
-
-test("the billing worker outlasts an outage with that timeout", ({ signal }) =>
+test("the billing worker outlasts an outage with the timeout that the guide recommends", ({ signal }) =>
   simulateStore({ seeds: 1, signal }, async (cluster) => {
     const clerk = cluster.clerk();
     for (let id = 0; id < 100; id++) await clerk.putJSON(`${ORDERS}north/${id}`, { id, cents: 1 });

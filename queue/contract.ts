@@ -1,0 +1,117 @@
+// The public interface of the work queue. queue.ts implements it.
+
+import type { Transaction } from "../kvraft/internal.js";
+import type { CallOptions } from "../runtime/index.js";
+
+/** A durable queue of tasks, each with data of the type `T`. Any number of processes may add to it and work on it. */
+export interface Queue<T> {
+  /**
+   * Adds a task, whose data is stored as JSON. Resolves to false, and adds nothing, if `id` is known.
+   * @throws InvalidArgumentError if JSON cannot represent the data, or if it takes over 8 MiB.
+   *
+   * @example
+   * ```ts
+   * await kv.transaction(async (tx) => {
+   *   tx.putJSON("acme/users/7", user);
+   *   await mail.add({ to: user.email }, { tx, id: "welcome-7" });
+   * });
+   * ```
+   */
+  add(data: T, options?: AddOptions): Promise<boolean>;
+  /**
+   * Starts a worker, which calls `handler` for each task that it is given. The task is done when the handler returns,
+   * and has failed if it throws.
+   *
+   * @example
+   * ```ts
+   * const worker = mail.work(({ data, signal }) => send(data, signal), { concurrency: 16 });
+   * // At shutdown:
+   * await worker.close();
+   * ```
+   */
+  work(handler: (task: Task<T>) => unknown, options?: WorkOptions): Worker;
+  /** Counts the tasks in each state. It takes several reads, so a task that changes its state may be miscounted. */
+  counts(options?: CallOptions): Promise<Counts>;
+  /** Yields the tasks that have failed for good, oldest first. To drop one, delete its `key` with the Clerk. */
+  deadLetters(options?: CallOptions): AsyncIterable<DeadLetter<T>>;
+  /** Makes a dead letter a ready task again, with all its attempts. Resolves to false if the letter is gone. */
+  retry(key: string, options?: CallOptions): Promise<boolean>;
+}
+
+/** Options of `Queue.add`. */
+export interface AddOptions extends CallOptions {
+  /** Adds the task if and when this transaction commits. The transaction's own timeout and signal then apply. */
+  readonly tx?: Transaction | undefined;
+  /** The task starts no sooner than this many milliseconds from now. Default: 0. */
+  readonly delayMs?: number | undefined;
+  /** An idempotency key of up to 256 characters. The queue knows it until a day after the task is due. */
+  readonly id?: string | undefined;
+}
+
+/** One attempt at a task, as its handler gets it. */
+export interface Task<T> {
+  /** The data that was added, after its round trip through JSON. */
+  readonly data: T;
+  /** The `id` that the task was added with, or else a generated one. It is the same in all attempts. */
+  readonly id: string;
+  /** 1 in the first attempt. It rises with each failure, and each time the task is taken from a dead worker. */
+  readonly attempt: number;
+  /** Aborts when another worker may get the task. The handler should then stop. */
+  readonly signal: AbortSignal;
+  /**
+   * Runs `body` as a transaction that also ends the task. Of all the attempts at a task, at most one commits it. If
+   * the call fails, so does the attempt, unless a later call succeeds.
+   * @throws LeaseEndedError if the task is no longer this worker's, or has been finished.
+   */
+  readonly finish: <R>(body: (tx: Transaction) => R | Promise<R>, options?: CallOptions) => Promise<R>;
+}
+
+/** Options of `Queue.work`. */
+export interface WorkOptions {
+  /** How many tasks the worker runs at a time, up to 10,000. Default: 1. */
+  readonly concurrency?: number | undefined;
+  /** A task becomes a dead letter when its handler has thrown this many times. It may be Infinity. Default: 5. */
+  readonly attempts?: number | undefined;
+  /**
+   * The delay after a task's first failure, which doubles with each further one, up to an hour. Or a function that
+   * returns the delay after that many failures. Default: 1,000.
+   */
+  readonly backoffMs?: number | ((failures: number) => number) | undefined;
+  /** If the worker dies, others take its tasks after this many milliseconds. Default: 10,000. */
+  readonly ttlMs?: number | undefined;
+  /**
+   * Called with each error of the handler and its task, and with each error of the store and no task. The worker goes
+   * on, unless no retry can help, as after a failed disk. Without `onError`, the first error of each kind is a process
+   * warning.
+   */
+  readonly onError?: ((error: unknown, task?: Pick<Task<unknown>, "id" | "attempt">) => void) | undefined;
+}
+
+/** A running worker, returned by `Queue.work`. Closing its Clerk ends it too, without waiting for its tasks. */
+export interface Worker extends AsyncDisposable {
+  /**
+   * Starts no further task, and waits for the running ones. If `timeoutMs` or `signal` ends that wait, the call
+   * rejects, the tasks' signals abort, and other workers take them.
+   */
+  close(options?: CallOptions): Promise<void>;
+}
+
+/** The number of tasks in each state. */
+export interface Counts {
+  /** Tasks that are due, and wait for a worker. */
+  readonly ready: number;
+  /** Tasks that are not due yet, because of `delayMs` or a backoff. */
+  readonly delayed: number;
+  /** Tasks that a worker has. */
+  readonly running: number;
+  /** Dead letters. */
+  readonly dead: number;
+}
+
+/** A task that has failed for good. */
+export interface DeadLetter<T> extends Pick<Task<T>, "data" | "id" | "attempt"> {
+  /** The letter's key in the store, for `Queue.retry` or `Clerk.delete`. */
+  readonly key: string;
+  /** The error of the last attempt, as text of up to 1,000 characters. It is empty if the store had no room for it. */
+  readonly error: string;
+}

@@ -1,0 +1,103 @@
+// A *shift* is a worker's work under one lease. It registers the worker, passes its claims to scheduler.ts, and
+// campaigns to be the dispatcher. If the lease is lost, the shift drops everything, because a takeover settles its
+// tasks. worker.ts then begins the next shift, under a new name.
+
+import { checkOnRead, codeOf, type HeldLock, type Lease } from "../kvraft/internal.js";
+import { onAbort } from "../runtime/index.js";
+import { ALONE } from "./claims.js";
+import { untilAborted, type WorkerContext } from "./context.js";
+import { Dispatcher } from "./dispatcher.js";
+import { Runner } from "./runner.js";
+import { Scheduler } from "./scheduler.js";
+
+/** If the dispatcher dies or blocks its event loop, no task starts for this long. */
+const DISPATCHER_TTL_MS = 3000;
+
+export class Shift {
+  readonly #context: WorkerContext;
+  readonly #lease: Lease;
+  readonly #name: string;
+  /** Aborts when the shift has no right to its tasks any more. */
+  readonly #lost = new AbortController();
+  /** Aborts with `#lost`, or when the worker begins to close. */
+  readonly #leaving = new AbortController();
+  readonly #runner: Runner;
+
+  constructor(context: WorkerContext, lease: Lease) {
+    this.#context = context;
+    this.#lease = lease;
+    this.#name = context.keys.unique();
+    // A lease's signal reads the clock, so this one too is right after a handler has blocked the event loop.
+    const lost = checkOnRead(this.#lost.signal, () => lease.signal.aborted);
+    this.#runner = new Runner(context, this.#name, lost);
+  }
+
+  /** Aborts the tasks' signals, and makes `run` reject. */
+  readonly end = (reason: unknown): void => {
+    this.#lost.abort(reason);
+    this.#leaving.abort(reason);
+  };
+
+  /** Resolves when the worker has closed in good order, and rejects if the shift has ended otherwise. */
+  async run(): Promise<void> {
+    const { settings, closing } = this.#context;
+    const lease = this.#lease;
+    onAbort(lease.signal, () => this.end(lease.signal.reason));
+    const removeListener = onAbort(closing, () => this.#leaving.abort());
+    try {
+      if (closing.aborted) return;
+      await this.#register(settings.concurrency);
+      await Promise.all([this.#followClaims(), this.#campaign()].map((work) => work.catch(this.#ignoreIfLeaving)));
+      await this.#register(0);
+      await this.#runner.drain();
+    } catch (error) {
+      this.end(error);
+      throw this.#lost.signal.reason;
+    } finally {
+      removeListener();
+      await lease.release();
+    }
+  }
+
+  readonly #ignoreIfLeaving = (error: unknown): void => {
+    if (!this.#leaving.signal.aborted) throw error;
+  };
+
+  #register(concurrency: number): Promise<void> {
+    const { kv, keys } = this.#context;
+    const options = { lease: this.#lease, ...untilAborted(this.#lost.signal) };
+    return kv.put(keys.workers + this.#name, String(concurrency), options);
+  }
+
+  async #followClaims(): Promise<void> {
+    const { kv, keys } = this.#context;
+    const prefix = keys.claimsOf(this.#name);
+    const scheduler = new Scheduler(this.#context, this.#runner, this.#leaving.signal);
+    for await (const { changes } of kv.follow(prefix, { signal: this.#leaving.signal })) {
+      for (const change of changes) {
+        if (change.type === "delete" || change.key === prefix + ALONE) continue;
+        scheduler.run(keys.decodeClaim(change.entry.value)).catch(this.end);
+      }
+    }
+  }
+
+  async #campaign(): Promise<void> {
+    const { kv, keys, settings, reporter } = this.#context;
+    const { signal } = this.#leaving;
+    const options = { ttlMs: Math.min(settings.ttlMs, DISPATCHER_TTL_MS), signal };
+    const dispatch = (lock: HeldLock): Promise<void> => this.#dispatch(lock.signal);
+    while (!signal.aborted) await reporter.retry(signal, () => kv.withLock(keys.dispatcher, options, dispatch));
+  }
+
+  /** Dispatches until the lock is lost or the worker leaves. */
+  async #dispatch(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        await new Dispatcher(this.#context).run(this.#name, this.#lease, signal);
+      } catch (error) {
+        // A watch that has fallen behind only needs a new start.
+        if (!signal.aborted && codeOf(error) !== "COMPACTED") throw error;
+      }
+    }
+  }
+}

@@ -1,0 +1,60 @@
+// The result of `Queue.work`. It works one shift (shift.ts) after another, until it is closed.
+
+import { bindMethods, closeOptionsOf, LeaseEndedError } from "../kvraft/internal.js";
+import { errorBeforeStart, InvalidArgumentError, withDeadline, type CallOptions } from "../runtime/index.js";
+import { untilAborted, type QueueContext, type WorkerContext } from "./context.js";
+import type { Worker } from "./contract.js";
+import type { WorkSettings } from "./options.js";
+import { isClosed, Reporter } from "./reporter.js";
+import { Shift } from "./shift.js";
+import { Slots } from "./slots.js";
+
+export class QueueWorker implements Worker {
+  readonly #context: WorkerContext;
+  readonly #closing = new AbortController();
+  #shift: Shift | undefined;
+  readonly #ended: Promise<void>;
+
+  constructor(context: QueueContext, settings: WorkSettings) {
+    const reporter = new Reporter(context.name, context.runtime, settings.onError);
+    const slots = new Slots(settings.concurrency);
+    this.#context = { ...context, settings, reporter, slots, closing: this.#closing.signal };
+    bindMethods(this, ["close", Symbol.asyncDispose]);
+    this.#ended = this.#work();
+  }
+
+  async #work(): Promise<void> {
+    const { reporter, closing } = this.#context;
+    try {
+      await reporter.retry(closing, () => this.#workOneShift());
+    } catch (error) {
+      if (!closing.aborted && !isClosed(error)) reporter.report(error);
+    }
+  }
+
+  async #workOneShift(): Promise<void> {
+    const { kv, name, settings, closing } = this.#context;
+    const [folder] = name.split("/") as [string];
+    const lease = await kv.lease({ ttlMs: settings.ttlMs, folder, ...untilAborted(closing) });
+    this.#shift = new Shift(this.#context, lease);
+    await this.#shift.run();
+  }
+
+  async close(given?: CallOptions, ...surplus: unknown[]): Promise<void> {
+    const options = closeOptionsOf(given, surplus) ?? {};
+    const refusal = errorBeforeStart("close", options);
+    if (refusal instanceof InvalidArgumentError) throw refusal;
+
+    this.#closing.abort();
+    try {
+      await withDeadline(this.#context.runtime.clock, "close", options, this.#ended);
+    } catch (error) {
+      this.#shift?.end(new LeaseEndedError("work"));
+      throw error;
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

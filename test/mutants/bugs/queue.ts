@@ -1,0 +1,100 @@
+import type { Mutant } from "../mutant.js";
+
+const caught = (test: string, name: string, bug: string, file: string, find: string, replace: string): Mutant => ({
+  name: `queue-${name}`,
+  bug,
+  edits: [[`${file}.ts`, find, replace]],
+  scripts: [`test/queue/${test}.test.ts`],
+});
+
+/** Bugs of the work queue. Those of "chaos" show that its oracle sees a broken promise under random faults. */
+export const queueMutants: readonly Mutant[] = [
+  caught(
+    "chaos",
+    "finish-keeps-task",
+    "finish commits without ending the task",
+    "queue/attempt",
+    "tx.delete(key);",
+    "",
+  ),
+  caught(
+    "chaos",
+    "early-start",
+    "a delayed task starts before it is due",
+    "queue/dispatcher",
+    "Math.min(nowMs, ready",
+    "Math.min(nowMs + 500, ready",
+  ),
+  caught(
+    "chaos",
+    "forgets-claims",
+    "a new dispatcher hands out running tasks again",
+    "queue/dispatcher",
+    "this.#roster.restore(claim)",
+    "void claim",
+  ),
+  caught(
+    "chaos",
+    "no-takeover",
+    "a dead worker keeps its tasks",
+    "queue/dispatcher",
+    "if (values.has(keys.workers + name)) continue;",
+    "if (name !== '') continue;",
+  ),
+  caught(
+    "work",
+    "blind-finish",
+    "finish does not check that the task is still there",
+    "queue/attempt",
+    "(await tx.entry(key)) === null",
+    "key === ''",
+  ),
+  caught(
+    "work",
+    "swallowed-finish",
+    "a task is done although its finish has failed",
+    "queue/attempt",
+    "this.#isFinished ? undefined : this.#finishFailure",
+    "undefined",
+  ),
+  caught(
+    "work",
+    "keeps-prefetch",
+    "prefetched tasks wait behind a slow one",
+    "queue/scheduler",
+    "while (this.#hasPrefetched && ",
+    "while (this.#starts < 0 && ",
+  ),
+  caught(
+    "takeover",
+    "no-fence",
+    "a former dispatcher can still hand out tasks",
+    "queue/dispatcher",
+    "const conditions = [fence];",
+    "const conditions = [fence].slice(1);",
+  ),
+  caught(
+    "takeover",
+    "blames-unstarted",
+    "a task is buried although it never ran",
+    "queue/takeover",
+    "alone?.has(key) === true",
+    "key !== '' || alone !== undefined",
+  ),
+  caught(
+    "takeover",
+    "suspect-in-company",
+    "a suspect runs beside other tasks",
+    "queue/slots",
+    "count: this.#size",
+    "count: 1",
+  ),
+  caught(
+    "limits",
+    "no-reserve",
+    "a full store refuses a worker's claims",
+    "kvraft/server/reserve-shares",
+    "key.includes(QUEUE_WORKERS))) return ReserveShare.job",
+    "key.includes(QUEUE_WORKERS))) return share",
+  ),
+];

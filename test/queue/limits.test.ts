@@ -1,0 +1,77 @@
+// @module-tag slow
+// Workers on a store that is full, or has small limits.
+
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { expect, test } from "vitest";
+
+import { openQueue } from "../../queue/index.js";
+import { openStore } from "../../server/index.js";
+import { ascending, deadLettersOf, EMPTY, NAME, QUIET, range, untilDrained } from "./story.js";
+
+/** Adds tasks until the store refuses one, and returns their number. */
+async function fill(queue, options = (_n: number) => ({})): Promise<number> {
+  for (let n = 0; ; n++) {
+    const error = await queue.add({ n, text: "x".repeat(100) }, options(n)).then(
+      () => null,
+      (error) => error,
+    );
+    if (error === null) continue;
+    expect(error.code).toBe("STORE_FULL");
+    return n;
+  }
+}
+
+const FULL = [{ maxKeys: 300 }, { maxStateBytes: 100_000 }];
+
+test.each(FULL)("new workers drain a store that is full at %j, although each task fails once", async (limit) => {
+  await using kv = await openStore(limit);
+  const queue = openQueue(kv, NAME);
+  const count = await fill(queue);
+  const errors = new Set<string>();
+  const handler = async ({ data, attempt, finish }) => {
+    if (attempt === 1) throw new Error("not yet");
+    await finish((tx) => tx.put(`t/${data.n}`, ""));
+  };
+  const options = { concurrency: 16, backoffMs: 200, onError: (error) => errors.add(error.message) };
+  const workers = range(3).map(() => queue.work(handler, options));
+  await untilDrained(queue, { sleep });
+  await Promise.all(workers.map((worker) => worker.close()));
+
+  expect(errors).toEqual(new Set(["not yet"]));
+  const { entries } = await kv.list("t/");
+  expect(ascending(entries.map(({ key }) => Number(key.slice(2))))).toEqual(range(count));
+});
+
+test("a worker whose claims would not fit into the reserve takes fewer tasks at a time", async () => {
+  await using kv = await openStore({ maxStateBytes: 1_000_000 });
+  const queue = openQueue(kv, NAME);
+  const count = await fill(queue, (n) => ({ id: String(n).padEnd(256, "x") }));
+  let done = 0;
+  await using _worker = queue.work(() => done++, { concurrency: 1000, ...QUIET });
+  await untilDrained(queue, { sleep });
+  expect(done).toBe(count);
+});
+
+test("a finish that grows a full store fails, and leaves room for locks", async () => {
+  await using kv = await openStore({ maxKeys: 300 });
+  const queue = openQueue(kv, NAME);
+  await fill(queue);
+  const handler = ({ id, finish }) => finish((tx) => range(3).forEach((i) => tx.put(`t/${id}/${i}`, "")));
+  await using _worker = queue.work(handler, { concurrency: 8, attempts: 1, ...QUIET });
+  await untilDrained(queue, { sleep });
+  expect((await deadLettersOf(queue))[0].error).toContain("StoreFullError");
+  await kv.withLock("cleanup", () => {});
+});
+
+test("a task of the largest size that the store takes is retried and buried, at any concurrency", async () => {
+  await using kv = await openStore({ maxValueBytes: 1024 });
+  const queue = openQueue(kv, NAME);
+  const data = "x".repeat(1022);
+  await Promise.all(range(100).map(() => queue.add(data)));
+  const fail = () => Promise.reject(new Error("no"));
+  await using _worker = queue.work(fail, { concurrency: 100, attempts: 2, backoffMs: 0, ...QUIET });
+  await untilDrained(queue, { sleep });
+  expect(await queue.counts()).toEqual({ ...EMPTY, dead: 100 });
+  expect((await deadLettersOf(queue))[0]).toMatchObject({ data, attempt: 2, error: "" });
+});

@@ -1,0 +1,82 @@
+// @module-tag slow
+// The packaged queue in real processes, which are killed or block their event loops.
+
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { expect, test } from "vitest";
+
+import { openQueue } from "../../queue/index.js";
+import { scratch } from "../harness/process/nodes.js";
+import { BUILT_SERVER } from "../harness/process/processes.js";
+import { share, sharer } from "../harness/process/sharers.js";
+import { until } from "../harness/waiting.js";
+import { deadLettersOf, EMPTY, NAME, range, untilDrained } from "./story.js";
+
+const WAIT_MS = 120_000;
+
+/** Starts a process with one worker. `handler` is source text. */
+const startWorker = (dataDir: string, handler: string, options: object) =>
+  sharer(
+    dataDir,
+    `openQueue(kv, "${NAME}").work(${handler}, { onError() {}, ...${JSON.stringify(options)} }); stay()`,
+    {
+      before: `import { openQueue } from "${new URL("queue.js", BUILT_SERVER)}";
+      import { incrementOnCommit } from "${BUILT_SERVER}"`,
+    },
+  );
+
+const COUNT = "({ data, finish }) => finish((tx) => incrementOnCommit(tx, `t/done/${data}`))";
+
+test("under load, each task commits once, although the workers and the store's owner are killed", async () => {
+  const dataDir = scratch();
+  const start = () => startWorker(dataDir, COUNT, { concurrency: 32, ttlMs: 3000 });
+  const workers = [await start(), await start()];
+  const kv = await share(dataDir);
+  const queue = openQueue(kv, NAME);
+
+  const ROUNDS = 3;
+  const TASKS = 1000;
+  for (const round of range(ROUNDS)) {
+    const adding = Promise.all(range(TASKS).map((n) => queue.add(round * TASKS + n)));
+    await until(WAIT_MS, "the round's tasks run", () => kv.read(`t/done/${round * TASKS + 100}`));
+    await workers.shift().kill();
+    workers.push(await start());
+    await adding;
+  }
+  await untilDrained(queue, { sleep });
+
+  const { entries } = await kv.list("t/done/");
+  expect([entries.length, new Set(entries.map(({ value }) => value))]).toEqual([ROUNDS * TASKS, new Set(["1"])]);
+  expect(await queue.counts()).toEqual(EMPTY);
+});
+
+test("a task that kills its process becomes the only dead letter", async () => {
+  const dataDir = scratch();
+  const kv = await share(dataDir);
+  const queue = openQueue(kv, NAME);
+  for (const data of [0, 1, "killer", 2, 3]) await queue.add(data);
+
+  const handler = `(task) => task.data === "killer" ? process.kill(process.pid, "SIGKILL") : (${COUNT})(task)`;
+  const start = () => startWorker(dataDir, handler, { concurrency: 8, attempts: 1, ttlMs: 2000 });
+  for (const _ of range(4)) await (await start()).ended;
+  await start();
+  await untilDrained(queue, { sleep });
+
+  expect((await deadLettersOf(queue)).map(({ data }) => data)).toEqual(["killer"]);
+  expect((await kv.list("t/done/")).entries.map(({ value }) => value)).toEqual(["1", "1", "1", "1"]);
+});
+
+test("other processes go on while a handler blocks the dispatcher's event loop for good", async () => {
+  const dataDir = scratch();
+  const kv = await share(dataDir);
+  const queue = openQueue(kv, NAME);
+  const block = `() => { console.log("blocked"); Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0); }`;
+  const dispatcher = await startWorker(dataDir, block, { ttlMs: 3_600_000 });
+  await queue.add("blocks");
+  await dispatcher.nextLine();
+
+  await startWorker(dataDir, COUNT, {});
+  await queue.add("next");
+  await until(WAIT_MS, "the other process has run a task", () => kv.read("t/done/next"));
+  expect(await queue.counts()).toEqual({ ...EMPTY, running: 1 });
+});

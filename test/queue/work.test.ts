@@ -1,0 +1,271 @@
+// What a worker does while no process dies.
+
+import { describe, expect, test } from "vitest";
+
+import { incrementOnCommit } from "../../kvraft/index.js";
+import { openQueue } from "../../queue/index.js";
+import { openStore } from "../../server/index.js";
+import { expectWarnings } from "../harness/warnings.js";
+import { ascending, deadLettersOf, EMPTY, forever, NAME, queueStory, QUIET, range, untilDrained } from "./story.js";
+
+/** A worker prefetches only if a few round trips take less than 50 ms. */
+const FAST = { conditions: { delayMs: [0.1, 0.5] } };
+
+describe("order and time", () => {
+  test("tasks start in the order in which they are due, and none before", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const startMs = Date.now();
+      await queue.add("late", { delayMs: 60_000 });
+      for (const name of ["a", "b"]) await queue.add(name);
+      const starts = new Map<string, number>();
+      spawn(({ data }) => void starts.set(data, Date.now() - startMs));
+      await sleep(1000);
+      await queue.add("soon", { delayMs: 2000 });
+      expect(await queue.counts()).toEqual({ ...EMPTY, delayed: 2 });
+
+      await sleep(60_000);
+      expect([...starts.keys()]).toEqual(["a", "b", "soon", "late"]);
+      expect(Math.floor(starts.get("soon") / 1000)).toBe(3);
+      expect(Math.floor(starts.get("late") / 1000)).toBe(60);
+    }));
+
+  test("a task without a delay starts at once, even if its adder's clock is an hour ahead", () =>
+    queueStory(async ({ kv, spawn, sleep }) => {
+      await kv.put(`${NAME}/.tasks/ready/0${Date.now() + 3_600_000}-a/0.1.0.0/`, "7");
+      const seen = [];
+      spawn(({ data }) => void seen.push(data));
+      await sleep(1000);
+      expect(seen).toEqual([7]);
+    }));
+
+  test("a backlog of several pages runs once and in order, also if it is added under an idle worker", async () => {
+    await using kv = await openStore();
+    const queue = openQueue<number>(kv, NAME);
+    const addAll = (from: number) =>
+      kv.transaction((tx) => Promise.all(range(2500).map((n) => queue.add(from + n, { tx }))));
+    const seen: number[] = [];
+    await addAll(0);
+    await using _worker = queue.work(({ data }) => seen.push(data), { concurrency: 300 });
+    await expect.poll(() => seen.length, { timeout: 60_000 }).toBe(2500);
+    await addAll(2500);
+    await expect.poll(() => seen.length, { timeout: 60_000 }).toBe(5000);
+    expect(seen).toEqual(range(5000));
+  });
+
+  test("workers share the tasks, and none exceeds its concurrency, even after finish", () =>
+    queueStory(async ({ cluster, queue, spawn, sleep }) => {
+      const most = [0, 0];
+      for (const [worker, concurrency] of [2, 5].entries()) {
+        let running = 0;
+        const handler = async ({ finish }) => {
+          most[worker] = Math.max(most[worker], ++running);
+          await finish(() => {});
+          await sleep(1000);
+          running--;
+        };
+        spawn(handler, { concurrency });
+      }
+      await sleep(500);
+      await Promise.all(range(30).map((n) => queue.add(n)));
+      await untilDrained(queue, cluster.clock, 500);
+      expect(most).toEqual([2, 5]);
+    }));
+
+  test("a worker prefetches quick tasks, and returns them at no cost when one turns out to be slow", () =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      const first = [];
+      const second = [];
+      await Promise.all(range(40).map((n) => queue.add(n)));
+      await new Promise<void>((onSlow) => spawn(({ data }) => (data < 30 ? first.push(data) : (onSlow(), forever()))));
+      const { entries } = await kv.list(`${NAME}/.claims/`);
+      expect(entries.flatMap(({ value }) => JSON.parse(value)).length).toBeGreaterThan(1);
+      expect(await queue.counts()).toEqual({ ...EMPTY, running: 1, ready: 9 });
+
+      spawn(({ data, attempt }) => void second.push([data, attempt]));
+      await sleep(2000);
+      expect(first).toEqual(range(30));
+      expect(ascending(second.map(([data]) => data))).toEqual(range(40).slice(31));
+      expect(second.filter(([, attempt]) => attempt > 1)).toEqual([]);
+    }, FAST));
+
+  test("a lone worker keeps the order of quick and slow tasks", () =>
+    queueStory(async ({ cluster, queue, spawn, sleep }) => {
+      const seen = [];
+      await Promise.all(range(200).map((n) => queue.add(n)));
+      spawn(({ data }) => (seen.push(data), data % 20 === 19 && sleep(100 + 2 * data)));
+      await untilDrained(queue, cluster.clock, 1000);
+      expect(seen).toEqual(range(200));
+    }, FAST));
+
+  test("idle workers make no calls, also while a task is delayed", () =>
+    queueStory(async ({ cluster, queue, sleep }) => {
+      const calls: string[] = [];
+      const counting = (clerk) => new Proxy(clerk, { get: (_, name) => (calls.push(name), clerk[name]) });
+      for (const _ of range(2)) cluster.spawn((clerk) => void openQueue(counting(clerk), NAME).work(() => {}));
+      await queue.add("now");
+      await queue.add("later", { delayMs: 100_000 });
+      await sleep(2000);
+      expect(calls).toContain("compare");
+
+      calls.length = 0;
+      await sleep(90_000);
+      expect(calls).toEqual([]);
+      await sleep(10_000);
+      expect(await queue.counts()).toEqual(EMPTY);
+    }));
+});
+
+describe("failures", () => {
+  test("a task is retried with a doubling backoff under one id, and then becomes a dead letter", () =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      const runs = [];
+      const reports = [];
+      const handler = ({ id, attempt }) => {
+        runs.push({ id, attempt, atMs: Date.now() });
+        throw new RangeError("bounced\nagain");
+      };
+      spawn(handler, { attempts: 4, onError: (error, task) => reports.push([error.name, task]) });
+      await queue.add({ to: "a\nb" });
+      await sleep(30_000);
+
+      const [{ id }] = runs;
+      expect(runs.slice(1).map(({ atMs }, i) => Math.floor((atMs - runs[i].atMs) / 1000))).toEqual([1, 2, 4]);
+      expect(reports).toEqual([1, 2, 3, 4].map((attempt) => ["RangeError", { id, attempt }]));
+      const [letter] = await deadLettersOf(queue);
+      expect(letter).toMatchObject({ id, attempt: 4, data: { to: "a\nb" }, error: "RangeError: bounced\nagain" });
+
+      await queue.retry(letter.key);
+      await sleep(30_000);
+      expect(runs.slice(4)).toMatchObject([1, 2, 3, 4].map((attempt) => ({ id, attempt })));
+      await kv.delete((await deadLettersOf(queue))[0].key);
+      expect(await queue.counts()).toEqual(EMPTY);
+    }));
+
+  test("anything that a handler throws becomes a dead letter's error", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const thrown = [undefined, { status: 500 }, Object.create(null), "\ud800", "x".repeat(5000)];
+      spawn(({ data }) => Promise.reject(thrown[data]), { attempts: 1 });
+      for (const index of thrown.keys()) await queue.add(index);
+      await sleep(3000);
+      const errors = (await deadLettersOf(queue)).map(({ error }) => error);
+      expect(errors).toEqual([
+        "undefined",
+        "{ status: 500 }",
+        "[Object: null prototype] {}",
+        "\ufffd",
+        "x".repeat(1000),
+      ]);
+    }));
+
+  test("a worker survives a backoffMs and an onError that fail, and warns once without onError", async () => {
+    expectWarnings("an error in its onError", "a failed task; pass onError");
+    await using kv = await openStore();
+    const fail = () => {
+      throw new Error("no");
+    };
+    for (const options of [{ backoffMs: () => NaN, onError: fail }, { backoffMs: 0 }]) {
+      const queue = openQueue(kv, `t/${Object.keys(options).length}`);
+      await using _worker = queue.work(fail, { attempts: 2, ...options });
+      await queue.add(1);
+      await expect.poll(() => queue.counts(), { timeout: 60_000 }).toEqual({ ...EMPTY, dead: 1 });
+    }
+  });
+
+  test("keys and values that no queue has written stop nothing", () =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      await kv.put(`${NAME}/.tasks/ready/0`, "foreign");
+      await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.1.0.0/`, "not JSON");
+      await queue.add("good");
+      const seen = [];
+      spawn(({ data }) => void seen.push(data), { attempts: 1 });
+      await sleep(2000);
+      expect(seen).toEqual(["good"]);
+      expect(await kv.get(`${NAME}/.tasks/ready/0`)).toBe("foreign");
+      expect(await deadLettersOf(queue)).toMatchObject([{ data: "not JSON", error: expect.stringContaining("JSON") }]);
+    }));
+});
+
+describe("finish", () => {
+  const count = (tx) => incrementOnCommit(tx, "t/count");
+  const failOnce = (attempt: number) => (tx) => (attempt === 1 ? Promise.reject(new Error("no")) : count(tx));
+
+  test.each([
+    ["is called twice", ({ finish }) => Promise.allSettled([finish(count), finish(count)]), 1],
+    ["is followed by a throw", ({ finish }) => finish(count).then(() => Promise.reject(new Error("late"))), 1],
+    ["is not awaited", ({ finish }) => void finish(count), 1],
+    ["is not awaited, and fails", ({ finish, attempt }) => void finish(failOnce(attempt)), 2],
+    ["fails, and the handler swallows that", ({ finish, attempt }) => finish(failOnce(attempt)).catch(() => {}), 2],
+    ["fails, and is called again", ({ finish }) => finish(failOnce(1)).catch(() => finish(count)), 1],
+  ])("its writes commit once if it %s", (_, handler, expectedRuns) =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      let runs = 0;
+      spawn((task) => (runs++, handler(task)));
+      await queue.add(1);
+      await sleep(5000);
+      expect([await kv.get("t/count"), runs, await queue.counts()]).toEqual(["1", expectedRuns, EMPTY]);
+    }),
+  );
+
+  test("it returns its body's result, and can add the next task", () =>
+    queueStory(async ({ queue, sleep }) => {
+      const results = [];
+      const next = (data, tx) => data < 3 && queue.add(data + 1, { tx });
+      const worker = queue.work(async ({ data, finish }) => results.push(await finish((tx) => next(data, tx))));
+      await queue.add(1);
+      await sleep(2000);
+      await worker.close();
+      expect(results).toEqual([true, true, false]);
+    }));
+});
+
+describe("close", () => {
+  test("it waits for the running tasks, starts no more, and leaves the rest to others at no cost", () =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      const first = [];
+      const second = [];
+      // After `finish`, the worker is given the next task, for which it has no slot yet.
+      const slow = ({ data, finish }) => finish(() => {}).then(() => sleep(20_000).then(() => first.push(data)));
+      const worker = queue.work(slow, { concurrency: 2 });
+      await Promise.all(range(6).map((n) => queue.add(n)));
+      await sleep(1000);
+      expect(await queue.counts()).toEqual({ ...EMPTY, running: 2, ready: 2 });
+
+      const closing = worker.close();
+      spawn(({ data, attempt }) => void second.push([data, attempt]));
+      await sleep(2000);
+      expect(ascending(second.map(([data]) => data))).toEqual([2, 3, 4, 5]);
+      expect(second.map(([, attempt]) => attempt)).toEqual([1, 1, 1, 1]);
+      await closing;
+      expect(first).toEqual([0, 1]);
+      expect((await kv.list(`${NAME}/.claims/`)).entries).toEqual([]);
+    }));
+
+  test("after its timeout it rejects, the task's signal aborts, and another worker takes the task at once", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const tasks = [];
+      const worker = queue.work((task) => (tasks.push(task), forever()), QUIET);
+      await queue.add(1);
+      await sleep(500);
+      spawn((task) => void tasks.push(task));
+
+      await expect(worker.close({ timeoutMs: 1000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      expect(tasks[0].signal.aborted).toBe(true);
+      await expect(tasks[0].finish(() => {})).rejects.toMatchObject({ code: "LEASE_ENDED" });
+      await sleep(1000);
+      expect(tasks.map(({ attempt }) => attempt)).toEqual([1, 2]);
+    }));
+
+  test("it works right after work, twice, and refuses bad options without closing", () =>
+    queueStory(async ({ kv, queue, sleep }) => {
+      const { close } = queue.work(() => {});
+      await Promise.all([close(), close()]);
+      await sleep(1000);
+      expect((await kv.list("")).entries).toEqual([]);
+
+      await using worker = queue.work(() => {});
+      await expect(worker.close({ timeoutMs: "5s" })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+      await queue.add(1);
+      await sleep(1000);
+      expect(await queue.counts()).toEqual(EMPTY);
+    }));
+});
