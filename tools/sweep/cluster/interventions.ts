@@ -66,8 +66,9 @@ export class Interventions {
 
   #await(intervention: ClusterIntervention): void {
     const { clock, hub } = this.#sim;
-    // A zero-delay timer keeps the action from interrupting the current event.
-    hub.addAlarm(intervention.seq, () => clock.setTimeout(() => this.#act(intervention), 0));
+    const { seq, atMs = 0 } = intervention;
+    // Even without a delay, the timer keeps the action from interrupting the current event.
+    hub.addAlarm(seq, () => clock.setTimeout(() => this.#act(intervention), Math.max(0, atMs - clock.now())));
   }
 
   #act(intervention: ClusterIntervention): void {

@@ -64,8 +64,11 @@ export type Action = Of<typeof action>;
 /** The actions that target no message, and so can be applied at any moment. */
 export type ClusterAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
 
-/** An action and its time, given as the `seq` of an event of the same run. */
-export const intervention = requiredFields({ seq: integer(), action });
+/**
+ * An action and its time, given as the `seq` of an event of the same run. With `atMs`, an action on the cluster also
+ * waits for that simulated time.
+ */
+export const intervention = requiredFields({ seq: integer(), action }, { atMs: ms });
 export type Intervention = Of<typeof intervention>;
 export type ClusterIntervention = Intervention & { readonly action: ClusterAction };
 
