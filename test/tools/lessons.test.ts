@@ -221,3 +221,14 @@ describe("docs/learn/write-a-lesson.md", () => {
     expect(moments.length).toBeGreaterThan(1);
   });
 });
+
+test("a lesson can run for longer, and a fault that its script does not end lasts throughout", () => {
+  const happens = [
+    [100, "S0 crashes"],
+    [200, "S1 crashes"],
+    [300, "S1 restarts"],
+  ] as const;
+  const { chaosMs, faults } = planOfLesson({ ...readLesson("write"), happens }, 20_000);
+  expect(chaosMs).toBe(20_000);
+  expect(faults.map(({ atMs, forMs }) => atMs + forMs)).toEqual([20_000, 300]);
+});

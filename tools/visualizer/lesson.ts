@@ -166,9 +166,17 @@ export function checkLesson(value: unknown): Lesson {
   return lesson;
 }
 
-/** Returns the plan that simulates a lesson. @throws InvalidArgumentError if the script is invalid */
-export function planOfLesson(lesson: Lesson): StagePlan {
-  return planOfScenario(lesson, "lesson", (index) => `happens[${index}]`);
+/**
+ * Returns the plan that simulates a lesson for at least `forMs`. A fault that the script does not end lasts throughout.
+ * @throws InvalidArgumentError if the script is invalid
+ */
+export function planOfLesson(lesson: Lesson, forMs = 0): StagePlan {
+  const plan = planOfScenario(lesson, "lesson", (index) => `happens[${index}]`);
+  const chaosMs = Math.max(plan.chaosMs, forMs);
+  const faults = plan.faults.map((fault) =>
+    fault.atMs + fault.forMs < plan.chaosMs ? fault : { ...fault, forMs: chaosMs - fault.atMs },
+  );
+  return { ...plan, chaosMs, faults };
 }
 
 /**

@@ -219,7 +219,7 @@ test.each([1280, 360])("at %i px, the first screen links to the faults, and a di
   expect(await links.first().innerText()).toMatch(/^[\d.]+ s: .*worker.*, for 0.100 s$/);
   await links.first().click();
   const run = new Run(record);
-  await expect.poll(() => page.evaluate("location.hash")).toBe(`#seq=${run.seq[run.faults[0]!.began]}`);
+  await expect.poll(() => page.evaluate("location.hash")).toBe(`#view=timeline&event=${run.faults[0]!.began}`);
   expect(await page.locator("#status").textContent()).toMatch(/^fault: .*worker/);
   await links.last().click();
   expect(await page.locator("#status").textContent()).toMatch(/^FAILURE/);

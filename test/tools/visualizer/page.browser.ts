@@ -94,8 +94,8 @@ describe("a known-bad run", () => {
     await expect.poll(() => place(page)).toBe(at - 11);
     await press(page, "ArrowRight");
     await expect.poll(() => place(page)).toBe(at - 10);
-    const seq = bad.record.events.seq.slice(0, at - 10).reduce((sum, n) => sum + n, 0);
-    await expect.poll(() => page.evaluate("location.hash")).toBe(`#seq=${seq}`);
+
+    await expect.poll(() => page.evaluate("location.hash")).toBe(`#view=timeline&event=${at - 11}`);
   });
 
   test("the illegal operation is shown with the checker's explanation", async () => {

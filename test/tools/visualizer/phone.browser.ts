@@ -2,17 +2,16 @@
 import type { Locator } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
-import { lessonNames, readLesson, stageHtml } from "../../../tools/visualizer/index.js";
-import { Chromium, drawn } from "./browser.js";
-import { buildPage } from "./bundles.js";
+import { lessonNames, readLesson } from "../../../tools/visualizer/index.js";
+import { Chromium, drawn, press } from "./browser.js";
+import { forkByCrash, playPage, server } from "./stage.js";
 
 let chromium: Chromium;
 let html: string;
 
 beforeAll(async () => {
   chromium = await Chromium.start();
-  const lessons = Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)]));
-  html = stageHtml({ lessons }, await buildPage());
+  html = await playPage();
 });
 afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
@@ -65,12 +64,58 @@ test.each([
       expect(await isOnScreen(lesson.getByText(answer)), answer).toBe(true);
     }
     if (i === steps.length - 1) {
-      await page.locator("#stage-logs").evaluate((logs) => logs.scrollIntoView());
-      expect(await isOnScreen(page.locator("#stage-logs")), "the logs, after scrolling").toBe(true);
+      await page.locator(".scroller").evaluate((logs) => logs.scrollIntoView());
+      expect(await isOnScreen(page.locator(".scroller")), "the logs, after scrolling").toBe(true);
       await lesson.evaluate((box) => box.scrollIntoView());
     }
     await tap(i < steps.length - 1 ? "Continue" : "Finish");
   }
   await page.getByRole("heading", { name: "Lessons" }).waitFor();
   expect(errors).toEqual([]);
+});
+
+test("every control is reachable at a width of 390 px", async () => {
+  const { page } = await chromium.open(html, "#servers=5&seed=1&ms=3000");
+  await server(page, /leader/).waitFor();
+  const CONTROLS = ":is(button, select, input)";
+  const onDesktop = await page.locator(`#stage ${CONTROLS}:visible`).count();
+  await page.setViewportSize({ width: 390, height: 664 });
+  await drawn(page);
+  expect(await page.locator(`#stage ${CONTROLS}:visible`).count()).toBe(onDesktop);
+
+  const expectReachable = async (within: string): Promise<void> => {
+    const cutOff = await page.locator(`${within} ${CONTROLS}:visible`).evaluateAll((controls) =>
+      controls.flatMap((control) => {
+        const { left, right } = control.getBoundingClientRect();
+        return left < 0 || right > innerWidth ? [control.outerHTML] : [];
+      }),
+    );
+    expect(cutOff).toEqual([]);
+  };
+  await expectReachable("#stage");
+  for (const target of await page.locator("#picture :is(.server, .link)").all()) {
+    await target.dispatchEvent("click");
+    await expectReachable("#stage-menu");
+    await press(page, "Escape");
+  }
+
+  await press(page, "t");
+  await forkByCrash(page);
+  await expectReachable("#inspector");
+  for (const key of ["k", "?"]) {
+    await press(page, key);
+    await expectReachable("dialog[open]");
+    await press(page, "Escape");
+  }
+});
+
+test("a lesson's question can be shared from a phone", async () => {
+  const { page } = await chromium.open(html, "#lesson=first-election", { viewport: { width: 390, height: 664 } });
+  await page.getByText("How does the cluster get one?").waitFor();
+  expect(await page.getByRole("button", { name: "Share" }).count()).toBe(1);
+  await page.getByRole("button", { name: "Share" }).click();
+  await page
+    .locator("#toast")
+    .getByText(/link|address/)
+    .waitFor();
 });

@@ -2,10 +2,11 @@
 import type { Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
-import { inspectorHtml, lessonNames, readLesson, recordPlan, stageHtml } from "../../../tools/visualizer/index.js";
+import { inspectorHtml, readLesson, recordPlan } from "../../../tools/visualizer/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
+import { choose, narration, playPage, rewind, server, slowly, stepTo, time } from "./stage.js";
 
 let chromium: Chromium;
 let template: string;
@@ -14,33 +15,10 @@ let html: string;
 beforeAll(async () => {
   chromium = await Chromium.start();
   template = await buildPage();
-  html = stageHtml({ lessons: Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)])) }, template);
+  html = await playPage();
 });
 afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
-
-const server = (page: Page, words: RegExp): ReturnType<Page["locator"]> => page.getByRole("button", { name: words });
-const narration = (page: Page): Promise<string> => page.locator("#narration").innerText();
-const time = async (page: Page): Promise<number> => Number.parseFloat(await page.locator("#stage-time").innerText());
-
-/** Steps from one thing to the next until the story says this. */
-async function stepTo(page: Page, words: RegExp): Promise<void> {
-  for (let steps = 0; steps < 200; steps++) {
-    if (words.test(await narration(page))) return;
-    await press(page, "ArrowRight");
-  }
-  throw new Error(`the story never says ${words}; at last it was "${await narration(page)}"`);
-}
-
-/**
- * Pauses the page once it plays, and steps back before `seconds`. A busy machine may have played past the next things
- * by then.
- */
-async function rewind(page: Page, seconds: number): Promise<void> {
-  await server(page, /^Pause$/).waitFor();
-  do await press(page, "ArrowLeft");
-  while ((await time(page)) >= seconds);
-}
 
 /**
  * Runs in the page, and keeps the label of the first element that ever matches `selector` in the root's attribute
@@ -58,18 +36,6 @@ function noteFirst(selector: string): void {
 
 /** Waits for the label that `noteFirst` keeps. */
 const firstSeen = (page: Page): Promise<string | null> => page.locator("html[data-seen]").getAttribute("data-seen");
-
-/** At the slowest speed, little happens while a test waits for a core. */
-async function slowly(page: Page): Promise<void> {
-  for (let i = 0; i < 2; i++) await press(page, "-");
-}
-
-/** Presses something and picks a line of its menu. */
-async function choose(page: Page, words: RegExp, line: string): Promise<void> {
-  await server(page, words).first().focus();
-  await press(page, "Enter");
-  await page.getByRole("menuitem", { name: line }).click();
-}
 
 describe("the live visualizer", () => {
   test("plays automatically, makes no network requests, and pauses on the space bar", async () => {
@@ -121,8 +87,7 @@ describe("the live visualizer", () => {
     await expect.poll(() => page.evaluate("location.hash")).toMatch(/do=/);
     const other = await chromium.open(html, await page.evaluate<string>("location.hash"));
     await server(other.page, /^S1, down/).waitFor();
-    // Addresses have tenths of milliseconds, so the last digit on the screen may be rounded the other way.
-    expect(Math.abs((await time(other.page)) - (await time(page)))).toBeLessThan(0.011);
+    expect(await time(other.page)).toBe(await time(page));
     await choose(page, /^S1, down/, "Start again");
     await server(page, /^S1, (follower|leader)/).waitFor();
     await press(page, "u");

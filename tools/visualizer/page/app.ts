@@ -67,8 +67,8 @@ export class App {
   matrixBack = 0;
   /** Called when the cursor has moved. */
   onMove: () => void = () => {};
-  /** Called when the servers have been folded or unfolded. */
-  onFold: () => void = () => {};
+  /** Called when the listed events have changed: another run is shown, or the servers are folded or unfolded. */
+  onList: () => void = () => {};
   /** Whether the timeline and the list of events leave out the servers and their messages. */
   areServersFolded = false;
   readonly #events: EventList;
@@ -106,7 +106,7 @@ export class App {
     this.areServersFolded = isFolded;
     byId("inspector").classList.toggle("folded", isFolded);
     byId("fold").textContent = isFolded ? "Show servers" : "Hide servers";
-    this.onFold();
+    this.onList();
     this.redraw();
     // The servers' lanes are below those of the programs, which may fill the view. This runs after the redraw.
     requestAnimationFrame(() => byId("lanes").scrollTo(0, isFolded ? 0 : this.timeline.height));
@@ -126,8 +126,10 @@ export class App {
     const { fromMs, toMs } = this.viewport;
     this.loaded = loaded;
     this.selection = null;
-    this.matches = [];
+    this.matrixBack = 0;
     this.divergence = divergence;
+    this.onList();
+    showHeader(loaded, this);
     this.viewport.fit(loaded.run.endMs);
     this.viewport.show(fromMs, toMs);
     this.go(loaded.run.eventAt(ms));
@@ -356,7 +358,7 @@ export class App {
 }
 
 /** Shows the run's title and verdict at the top of the page. */
-export function showHeader(loaded: Loaded, app: App): void {
+function showHeader(loaded: Loaded, app: App): void {
   const { record } = loaded.run;
   document.title = `${record.title} · kvraft run inspector`;
   byId("title").textContent = record.title;
@@ -375,6 +377,7 @@ export function showHeader(loaded: Loaded, app: App): void {
   verdict.title = record.outcome.text;
   showFailure(loaded.run, (event) => app.go(event));
 
+  for (const id of ["to-stage", "to-fork"]) byId(id).hidden = loaded.run.plan === null;
   byId("inspector").classList.toggle("from-outside", record.isFromOutside === true);
   byId("inspector").classList.toggle("programs", loaded.run.hasPrograms);
   byId("inspector").classList.toggle("without-store", !showsStore);

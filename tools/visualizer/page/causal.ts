@@ -2,7 +2,7 @@
 // selects that operation.
 
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
-import type { Message, Operation, Run } from "./run.js";
+import { isRead, type Message, type Operation, type Run } from "./run.js";
 import { VERBS } from "./event-text.js";
 import { actorName, nameOf } from "./format.js";
 import { entriesOf, fieldOf, isLeaderRequest } from "./message-text.js";
@@ -135,7 +135,7 @@ class Tracer {
   /** Whether the message belongs to the heartbeat round with which a leader confirms this read (ReadIndex). */
   #isConfirmation(message: Message): boolean {
     if (this.#entries.size > 0 || message.from < 0) return false;
-    if (!isLeaderRequest(message) || !this.#isRead()) return false;
+    if (!isLeaderRequest(message) || !isRead(this.#operation)) return false;
     let asked = false;
     for (const other of this.#messages) {
       if (other.from === message.from && other.to === message.to) return false;
@@ -151,20 +151,13 @@ class Tracer {
     return request.reply === null || (this.#run.messages[request.reply] as Message).sent > message.sent;
   }
 
-  #isRead(): boolean {
-    return this.#operation.name === "get" || this.#operation.name === "read";
-  }
-
   #ended(event: number, message: Message): void {
     const isLost = this.#run.kind[event] === EventKind.drop;
     const stage = message.from === this.#operation.client ? "call" : message.to < 0 ? "reply" : "replicate";
     const what = message.request === null ? "the message" : "the answer";
     if (isLost) {
-      this.#add(
-        event,
-        stage,
-        `${what} of ${nameOf(this.#run, message.from)} to ${nameOf(this.#run, message.to)} is lost`,
-      );
+      const path = `${nameOf(this.#run, message.from)} to ${nameOf(this.#run, message.to)}`;
+      this.#add(event, stage, `${what} of ${path} is lost`);
     } else if (message.from === this.#operation.client) {
       this.#add(event, "call", `${actorName(message.to)} has the request`);
     }

@@ -41,6 +41,16 @@ export function byId(id: string): HTMLElement {
   return element;
 }
 
+/** Copies a text to the clipboard. Returns false if the browser refuses, as it does for a remote page without TLS. */
+export async function copyText(text: string): Promise<boolean> {
+  try {
+    await navigator.clipboard.writeText(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Replaces the children of `parent`, skipping nulls. */
 export function fill(parent: HTMLElement, ...children: readonly Child[]): void {
   parent.replaceChildren(...children.filter((child) => child !== null));

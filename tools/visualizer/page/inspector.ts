@@ -1,16 +1,16 @@
 // Sets up the visualizer's timeline view (the "inspector"): its keys, pointer, search, forks and URL. In a run of a
 // user's test, the clients are "programs", and the servers' lanes can be hidden ("folded").
 
-import { App, showHeader } from "./app.js";
+import { writeAddressSoon, type Address } from "./address.js";
+import { App } from "./app.js";
 import { Comparison } from "./fork/compare.js";
 import { byId } from "./dom.js";
 import { action, listenToKeys, movesOf, showButtons } from "./keys.js";
 import { listenToMatrix, listenToOverview, listenToTimeline } from "./pointer.js";
 import type { Loaded } from "./scene.js";
 import { Search } from "./search.js";
-
-/** The URL is updated once the cursor has rested this long, because browsers limit how often it may change. */
-const ADDRESS_MS = 250;
+import { FIRST_SOURCE, type Source } from "./stage/source.js";
+import { say } from "./toast.js";
 
 /** The time shown before and after the current moment when the user switches from the animated view. */
 const AROUND_MS = 1000;
@@ -23,9 +23,11 @@ export class Inspector {
   readonly #root = byId("inspector");
   readonly #app: App;
   readonly #comparison: Comparison;
+  /** The source of the original run. */
+  #source: Source = FIRST_SOURCE;
 
   /** `toStage` is called to show the same moment in the animated view. */
-  constructor(loaded: Loaded, toStage: (loaded: Loaded, event: number) => void) {
+  constructor(loaded: Loaded, toStage: (source: Source, loaded: Loaded, event: number) => void) {
     const app = new App(loaded);
     this.#app = app;
     this.#comparison = new Comparison(app);
@@ -35,7 +37,11 @@ export class Inspector {
     const moves = movesOf(app);
     const fold = action("s", "show or hide the servers", () => app.foldServers(!app.areServersFolded));
     if (loaded.run.hasPrograms) this.#focusOnPrograms();
-    showHeader(loaded, app);
+    const play = (): void => {
+      if (app.run.plan === null) return say("This run was only written down, and cannot be played.");
+      toStage(this.#source, app.loaded, app.cursor);
+    };
+    app.onMove = () => this.#writeAddress();
     listenToTimeline(app);
     listenToOverview(app);
     listenToMatrix(app);
@@ -48,9 +54,9 @@ export class Inspector {
         action("/", "search the events", () => search.focus()),
         action("n", "next find", () => search.go(1)),
         action("N", "previous find", () => search.go(-1)),
-        action("k", "fork: change the run from here and run it again", () => comparison.open()),
+        action("k", "fork: change the run from here and run it again", () => comparison.openDialog()),
         action("t", "switch between the original and the fork", () => comparison.toggle()),
-        action("p", "the same moment as a moving picture", () => toStage(app.loaded, app.cursor)),
+        action("p", "the same moment as a moving picture", play),
         ...(loaded.run.hasPrograms && loaded.visible.showsStore ? [fold] : []),
         action("?", "this page", () => help.showModal()),
       ],
@@ -69,41 +75,31 @@ export class Inspector {
     viewport.show(run.endMs - spanMs * 1.05, run.endMs + spanMs * 0.25);
   }
 
-  /** Shows another run, at one of its events. */
-  show(loaded: Loaded, event: number): void {
-    this.#app.show(loaded, null);
-    this.#comparison.begin();
-    showHeader(loaded, this.#app);
-    const ms = loaded.run.timeAt(event);
-    this.#app.viewport.show(Math.max(0, ms - AROUND_MS), ms + AROUND_MS);
-    this.#app.go(event);
+  /** Shows the moment that an address names. `original` is the run of its source and interventions. */
+  async open(original: Loaded, { source, changes = [], event, seq }: Address): Promise<void> {
+    await this.#comparison.begin(original, changes);
+    this.#source = source;
+    const { run } = this.#app;
+    // By default, a failed run opens at its violation, and any other at its first commit.
+    const first = seq === undefined ? (run.marks.violation[0] ?? run.marks.commit[0] ?? 0) : run.eventOfSeq(seq);
+    this.#app.go(Math.trunc(event ?? first));
   }
 
-  /**
-   * Keeps `#seq=123` in the URL in sync with the selected event, and applies it when the page opens or the URL changes.
-   */
-  followAddress(): void {
-    const app = this.#app;
-    let timer = 0;
-    let written = "";
-    app.onMove = () => {
-      clearTimeout(timer);
-      timer = window.setTimeout(() => {
-        if (this.#root.hidden) return;
-        written = `#seq=${app.run.seq[app.cursor] ?? 0}`;
-        history.replaceState(null, "", written);
-      }, ADDRESS_MS);
-    };
-    const read = (): void => {
-      const [, seq] = /^#seq=(\d+)$/.exec(location.hash) ?? [];
-      if (seq !== undefined && location.hash !== written) app.go(app.run.eventOfSeq(Number(seq)));
-    };
-    window.addEventListener("hashchange", read);
-    if (location.hash === "") {
-      // A failed run opens at its violation, and any other at its first commit.
-      app.go(app.run.marks.violation[0] ?? app.run.marks.commit[0] ?? 0);
-    } else {
-      read();
-    }
+  /** Shows an event of the run that the animated view plays. */
+  async showEvent(source: Source, loaded: Loaded, event: number): Promise<void> {
+    await (source === this.#source ? this.#comparison.resume(loaded) : this.#comparison.begin(loaded, []));
+    this.#source = source;
+    const ms = loaded.run.timeAt(event);
+    this.#app.viewport.show(Math.max(0, ms - AROUND_MS), ms + AROUND_MS);
+    this.#app.go(this.#app.run.eventAt(ms, event));
+  }
+
+  #writeAddress(): void {
+    if (this.#root.hidden) return;
+    const source = this.#source;
+    const { original, shownChanges: changes } = this.#comparison;
+    const isAsRecorded = source.type === "recorded" && source.loaded === original;
+    const { interventions, chaosMs: length } = (isAsRecorded ? null : original.run.plan) ?? {};
+    writeAddressSoon({ source, view: "timeline", event: this.#app.cursor, length, interventions, changes });
   }
 }

@@ -62,7 +62,8 @@ export function showButtons(box: HTMLElement, groups: readonly (readonly Action[
 
 /**
  * Fills the help's list of keys, and handles those keys while `view` is visible. They work whatever has the focus,
- * except in a form field or an open dialog. A click on a button with `data-key` acts like that key.
+ * except in an open dialog, or in a form field other than a slider. A click on a button with `data-key` acts like that
+ * key.
  */
 export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: readonly (readonly Action[])[]): void {
   const help = groups.flat().flatMap((each) => [el("dt", {}, el("kbd", {}, nameOf(each))), el("dd", {}, each.text)]);
@@ -70,17 +71,18 @@ export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: reado
 
   const actions = new Map(groups.flat().flatMap((each) => each.keys.map((key) => [key, each.run])));
   document.addEventListener("keydown", (event) => {
-    if (view.hidden || event.ctrlKey || event.metaKey || event.altKey) return;
+    // A key that has just switched the view must not act in the new view too.
+    if (view.hidden || event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey) return;
     // An open dialog or popover gets all keys. The browser closes it on Escape.
     const above = document.querySelector<HTMLDialogElement>("dialog[open], :popover-open");
     if (above !== null) {
       if (event.key === "?" && above.contains(list)) above.close();
       return;
     }
-    const { tagName } = event.target as HTMLElement;
-    if (/^(INPUT|TEXTAREA|SELECT)$/.test(tagName) && event.key !== "Escape") return;
+    const target = event.target as Partial<HTMLElement>;
+    if (target.matches?.("input:not([type=range]), select") && event.key !== "Escape") return;
     // Leave Enter and the space bar to a focused button, which they press.
-    if (tagName === "BUTTON" && (event.key === "Enter" || event.key === " ")) return;
+    if (target.tagName === "BUTTON" && (event.key === "Enter" || event.key === " ")) return;
     const key = event.key === " " ? "Space" : event.key;
     const run = actions.get(event.shiftKey && key.startsWith("Arrow") ? `Shift+${key}` : key);
     if (run === undefined) return;

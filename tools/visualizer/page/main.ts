@@ -3,63 +3,68 @@
 
 import type { RunRecord } from "../../../sim/internal.js";
 import type { StageContent } from "../index.js";
+import { cancelAddress, readAddress, type Address, type Lessons } from "./address.js";
 import { load } from "./app.js";
 import { byId } from "./dom.js";
-import { planOf } from "./fork/fork.js";
 import { Inspector } from "./inspector.js";
 import type { Loaded } from "./scene.js";
-import type { Lessons } from "./stage/address.js";
+import { Recording } from "./stage/recording.js";
+import type { Source } from "./stage/source.js";
 import { Stage } from "./stage/stage.js";
 import { defineColors } from "./theme.js";
 import { say } from "./toast.js";
 
-/** The page's two views. One is visible at a time, and switching keeps the moment. */
-class Page {
-  readonly #stage: Stage;
-  #inspector: Inspector | null = null;
+const content = JSON.parse(byId("record").textContent || '{ "lessons": {} }') as RunRecord | StageContent;
+const lessons: Lessons = "lessons" in content ? content.lessons : {};
+const recorded: Source | undefined = "lessons" in content ? undefined : { type: "recorded", loaded: load(content) };
+const firstLesson = "lessons" in content ? content.first : undefined;
 
-  constructor(lessons: Lessons) {
-    // The callback opens an event in the timeline view.
-    this.#stage = new Stage(lessons, (recording, event) => {
-      this.#front("inspector");
-      if (this.#inspector === null) this.#inspector = this.#makeInspector(recording.loaded);
-      this.#inspector.show(recording.loaded, event);
-    });
+// One view is visible at a time, and switching keeps the moment.
+const stage = new Stage(lessons, (source, loaded, event) => void inspect(loaded).showEvent(source, loaded, event));
+let inspector: Inspector | undefined;
+
+function bringToFront(view: "stage" | "inspector"): void {
+  for (const id of ["stage", "inspector"]) byId(id).hidden = id !== view;
+}
+
+/** Brings the timeline view to the front. The first run that it shows decides which controls it has. */
+function inspect(first: Loaded): Inspector {
+  bringToFront("inspector");
+  inspector ??= new Inspector(first, (source, loaded, event) => {
+    bringToFront("stage");
+    void stage.showEvent(source, loaded, event);
+  });
+  return inspector;
+}
+
+async function show(address: Address): Promise<void> {
+  const { source, interventions, length, view } = address;
+  if (view !== "timeline") {
+    bringToFront("stage");
+    return stage.open(address);
   }
+  const isAsRecorded = source.type === "recorded" && length === undefined;
+  const { loaded } = isAsRecorded ? source : await Recording.record(source, length ?? 0, interventions);
+  await inspect(loaded).open(loaded, address);
+}
 
-  openRun(record: RunRecord): void {
-    this.#front("inspector");
-    this.#inspector = this.#makeInspector(load(record));
-    this.#inspector.followAddress();
-    for (const id of ["to-stage", "to-fork"]) byId(id).hidden = planOf(record) === null;
-  }
-
-  openStage(first: string): void {
-    this.#front("stage");
-    const open = (hash: string): void => void this.#stage.openAddress(hash);
-    window.addEventListener("hashchange", () => open(location.hash));
-    open(location.hash || first);
-  }
-
-  #makeInspector(loaded: Loaded): Inspector {
-    return new Inspector(loaded, (shown, event) => {
-      const plan = planOf(shown.run.record);
-      if (plan === null) return say("This run was only written down, and cannot be played.");
-      this.#front("stage");
-      void this.#stage.showEvent(shown, plan, event);
-    });
-  }
-
-  #front(view: "stage" | "inspector"): void {
-    for (const id of ["stage", "inspector"]) byId(id).hidden = id !== view;
+/** Opens what an address describes, or the page's default if the address is invalid. */
+async function open(hash: string): Promise<void> {
+  cancelAddress();
+  // An open dialog or menu is about the run that was shown before.
+  document.querySelector<HTMLDialogElement>("dialog[open]")?.close();
+  document.querySelector<HTMLElement>(":popover-open")?.hidePopover();
+  try {
+    await show(readAddress(hash, lessons, recorded));
+  } catch (error) {
+    say(`This address cannot be shown: ${(error as Error).message}`);
+    await show(readAddress("", lessons, recorded));
   }
 }
 
 defineColors(document.documentElement);
-const content = JSON.parse(byId("record").textContent || '{ "lessons": {} }') as RunRecord | StageContent;
-const page = new Page("lessons" in content ? content.lessons : {});
-if ("lessons" in content) {
-  page.openStage(content.first === undefined ? "" : `#lesson=${content.first}`);
-} else {
-  page.openRun(content);
-}
+// Addresses open one after another, so that a slow simulation cannot replace a later one.
+let opening = open(location.hash || (firstLesson === undefined ? "" : `#lesson=${firstLesson}`));
+window.addEventListener("hashchange", ({ newURL }) => {
+  opening = opening.then(() => open(new URL(newURL).hash));
+});

@@ -11,6 +11,8 @@
 
 import { bisect, lowerBound } from "../../../runtime/index.js";
 import { checkRecord, EventKind, RoleCode, type RunRecord, type StepData } from "../../../sim/internal.js";
+import type { Intervention } from "../../sweep/index.js";
+import type { StagePlan } from "../sharded-plan.js";
 
 /** A message and its outcome. */
 export interface Message {
@@ -62,6 +64,10 @@ export interface Operation {
   /** "unknown" means that the operation may or may not have taken effect, and "open" that it never returned. */
   outcome: "ok" | "fail" | "unknown" | "open";
   answer: string;
+}
+
+export function isRead({ name }: Operation): boolean {
+  return name === "get" || name === "read";
 }
 
 export interface FaultSpan {
@@ -129,6 +135,11 @@ export class Run {
     return this.length === 0 ? 0 : (this.time[this.length - 1] as number);
   }
 
+  /** The plan that simulates the run again, or null if the run was only written down. */
+  get plan(): StagePlan | null {
+    return this.record.plan as StagePlan | null;
+  }
+
   /** Whether the clients are the programs of a test, which matter more to the reader than the servers. */
   get hasPrograms(): boolean {
     return (this.record.clientNames?.length ?? 0) > 0;
@@ -174,14 +185,23 @@ export class Run {
     return this.data[event] as StepData;
   }
 
-  /** Returns the last event at or before `ms`, or the first event if all are later. */
-  eventAt(ms: number): number {
+  /**
+   * Returns the last event at or before `ms`, or the first event if all are later. Of several events at `ms`, it
+   * returns `preferred` if that is one of them.
+   */
+  eventAt(ms: number, preferred = -1): number {
+    if (this.time[preferred] === ms) return preferred;
     return Math.max(0, bisect(0, this.length, (event) => this.timeAt(event) > ms) - 1);
   }
 
   /** Returns the first event whose sequence number in the simulation is at least `seq`. */
   eventOfSeq(seq: number): number {
     return Math.max(0, Math.min(lowerBound(this.seq, seq), this.length - 1));
+  }
+
+  /** Whether an intervention of this run takes effect after an event. */
+  isAfter({ seq, atMs = 0 }: Intervention, event: number): boolean {
+    return seq > (this.seq[event] as number) || atMs > this.timeAt(event);
   }
 
   /** Returns the time of an ending event, or the end of the run if there is no such event. */

@@ -15,7 +15,7 @@ export class Search {
 
   constructor(app: App) {
     this.#app = app;
-    app.onFold = () => this.#find();
+    app.onList = () => this.#find();
     this.#input.addEventListener("input", () => {
       clearTimeout(this.#timer);
       this.#timer = window.setTimeout(() => this.#find(), 150);

@@ -30,7 +30,6 @@ export class ServerState {
   /** Null if the run is not sharded, or this server has never had the shard. */
   shard: ShardFigures | null = null;
   snapshotIndex = 0;
-  snapshotTerm = 0;
   /** The log from `snapshotIndex + 1` on. Each number is a position in the record's table of entries. */
   log: number[] = [];
   /** The store's values, by key. A key is a position in the record's table of texts, which `Run.text` reads. */
@@ -69,8 +68,8 @@ export class ServerState {
       this.voters = step.m;
       this.learners = step.n ?? [];
     }
-    // `s` and `st` are a snapshot's last index and term. `x` is 1 if the snapshot replaces the whole log.
-    if (step.s !== undefined) this.#snapshot(step.s, step.st ?? 0, step.x === 1);
+    // `s` is a snapshot's last index. `x` is 1 if the snapshot replaces the whole log.
+    if (step.s !== undefined) this.#snapshot(step.s, step.x === 1);
     // The entries `e` replace the log from index `f` on.
     if (step.f !== undefined) {
       this.log.length = Math.max(0, Math.min(this.log.length, step.f - this.snapshotIndex - 1));
@@ -78,10 +77,9 @@ export class ServerState {
     }
   }
 
-  #snapshot(index: number, term: number, discardsLog: boolean): void {
+  #snapshot(index: number, discardsLog: boolean): void {
     this.log = discardsLog ? [] : this.log.slice(Math.max(0, index - this.snapshotIndex));
     this.snapshotIndex = index;
-    this.snapshotTerm = term;
   }
 }
 
@@ -115,8 +113,6 @@ const STRIDE = 1000;
 export class States {
   /** The spans of each server, in order of time. */
   readonly spans: readonly Span[][];
-  /** The highest log index that any server has held. */
-  readonly lastIndex: number;
   readonly #run: Run;
   /** The checkpoints: the servers' state before every STRIDE-th event. */
   readonly #kept: (readonly ServerState[])[] = [];
@@ -128,21 +124,15 @@ export class States {
     this.#run = run;
     const servers = Array.from({ length: run.record.servers }, () => new ServerState());
     this.spans = servers.map(() => []);
-    let lastIndex = 0;
     for (let i = 0; i < run.length; i++) {
       if (i % STRIDE === 0) this.#kept.push(servers.map((server) => server.copy()));
       const changed = this.#play(servers, i);
-      if (changed !== null) {
-        const server = servers[changed] as ServerState;
-        if (server.lastIndex > lastIndex) lastIndex = server.lastIndex;
-        this.#span(changed, server, run.timeAt(i));
-      }
+      if (changed !== null) this.#span(changed, servers[changed] as ServerState, run.timeAt(i));
     }
     for (const spans of this.spans) {
       const last = spans.at(-1);
       if (last) last.toMs = run.endMs;
     }
-    this.lastIndex = lastIndex;
     this.#current = servers;
     this.#at = run.length - 1;
   }
@@ -158,7 +148,7 @@ export class States {
     return this.#current;
   }
 
-  /** Applies an event to `servers`. Returns the server whose role, term, health or log may have changed, or null. */
+  /** Applies an event to `servers`. Returns the server whose role, term or health may have changed, or null. */
   #play(servers: readonly ServerState[], event: number): number | null {
     const run = this.#run;
     const kind = run.kind[event] as number;

@@ -22,7 +22,7 @@ const COLORS = {
   append: ["#62aef0", "#1f78d1"],
   heartbeat: ["#56677b", "#a9b6c4"],
   snapshot: ["#c79bf2", "#8a4fd0"],
-  client: ["#56c596", "#1d9565"],
+  client: ["#56c596", "#157a52"],
 } as const;
 /** The colours through which Raft's terms cycle, for the dark and the light theme. */
 const TERMS = [

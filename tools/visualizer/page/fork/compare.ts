@@ -2,8 +2,9 @@
 // change such as a dropped message.
 
 import { seconds } from "../../../../runtime/index.js";
-import { showHeader, type App } from "../app.js";
-import { button, byId, el, fill, heading, paragraph } from "../dom.js";
+import { recordPlan } from "../../recording.js";
+import { load, type App } from "../app.js";
+import { button, byId, copyText, el, fill, heading, paragraph } from "../dom.js";
 import { openForkDialog } from "./fork-dialog.js";
 import { runFork, testText, type Change, type Fork } from "./fork.js";
 import type { Loaded } from "../scene.js";
@@ -14,24 +15,49 @@ import { say } from "../toast.js";
  */
 export class Comparison {
   readonly #app: App;
-  #original: Loaded;
+  original: Loaded;
   #fork: Fork | null = null;
   #isRunning = false;
 
   constructor(app: App) {
     this.#app = app;
-    this.#original = app.loaded;
+    this.original = app.loaded;
   }
 
-  /** Starts over with the run that is now on the page, and discards the fork. */
-  begin(): void {
-    this.#original = this.#app.loaded;
-    this.#app.other = null;
-    this.#fork = null;
-    byId("compare").hidden = true;
+  /** Starts over with a run. If there are changes, it shows the fork that they make. */
+  async begin(original: Loaded, changes: readonly Change[]): Promise<void> {
+    let fork: Fork | null = null;
+    for (const change of changes) fork = await runFork(original, fork, change);
+    this.original = original;
+    this.#close();
+    this.#fork = fork;
+    if (fork !== null) this.#show(fork.loaded);
   }
 
-  open(): void {
+  /** Shows a run of the original's source. If it is the fork or the original itself, the comparison stays. */
+  async resume(loaded: Loaded): Promise<void> {
+    const { plan } = loaded.run;
+    const isSame = ({ run }: Loaded): boolean =>
+      JSON.stringify(run.plan?.interventions) === JSON.stringify(plan?.interventions);
+    const fork = this.#fork;
+    if (plan === null || fork === null || ![fork.loaded, this.original].some(isSame)) return this.begin(loaded, []);
+
+    // The animated view may have extended the run, and both runs must be equally long.
+    if (plan.chaosMs !== fork.plan.chaosMs) {
+      const { run } = this.original;
+      const longer = { ...plan, interventions: run.plan?.interventions ?? [] };
+      const { record } = await recordPlan(longer, { title: run.record.title });
+      await this.begin(load(record), fork.changes);
+    }
+    if (!isSame(this.#app.loaded)) this.toggle();
+  }
+
+  /** The changes by which the run on the screen differs from the original. */
+  get shownChanges(): readonly Change[] {
+    return this.#fork?.loaded === this.#app.loaded ? this.#fork.changes : [];
+  }
+
+  openDialog(): void {
     if (!this.#isRunning) openForkDialog(this.#app, (change) => void this.#run(change));
   }
 
@@ -40,7 +66,7 @@ export class Comparison {
     if (this.#fork === null) {
       say("there is no fork yet: press k");
     } else {
-      this.#show(this.#isForkShown ? this.#original : this.#fork.loaded);
+      this.#show(this.#isForkShown ? this.original : this.#fork.loaded);
     }
   }
 
@@ -48,7 +74,7 @@ export class Comparison {
   toggleBoth(): void {
     const fork = this.#fork;
     if (fork === null) return;
-    this.#app.other = this.#app.other === null ? (this.#isForkShown ? this.#original : fork.loaded) : null;
+    this.#app.other = this.#app.other === null ? (this.#isForkShown ? this.original : fork.loaded) : null;
     this.#draw();
     this.#app.redraw();
   }
@@ -65,7 +91,9 @@ export class Comparison {
     try {
       // If the fork is shown, the new change is added to its earlier ones.
       const base = this.#isForkShown ? this.#fork : null;
-      const fork = await runFork(this.#original, base, change);
+      const { original } = this;
+      const fork = await runFork(original, base, change);
+      if (original !== this.original) return;
       this.#fork = fork;
       this.#show(fork.loaded);
       if (fork.divergence !== null && fork.changes.length > 0) this.#app.go(fork.divergence);
@@ -78,11 +106,10 @@ export class Comparison {
 
   #show(loaded: Loaded): void {
     const fork = this.#fork as Fork;
-    const other = loaded === this.#original ? fork.loaded : this.#original;
+    const other = loaded === this.original ? fork.loaded : this.original;
     if (this.#app.other !== null) this.#app.other = other;
-    this.#app.captions = loaded === this.#original ? ["original", "fork"] : ["fork", "original"];
+    this.#app.captions = loaded === this.original ? ["original", "fork"] : ["fork", "original"];
     this.#app.show(loaded, fork.divergence);
-    showHeader(loaded, this.#app);
     this.#draw();
   }
 
@@ -94,7 +121,8 @@ export class Comparison {
     fill(
       panel,
       heading(title, "Back to the original", () => this.#close()),
-      ...fork.changes.map((text) => paragraph("change", text)),
+      ...fork.changes.map(({ text }) => paragraph("change", text)),
+      fork.omitsMessageChanges ? paragraph("hint", "It runs without the later changes to single messages.") : null,
       paragraph("hint", this.#divergenceText(fork)),
       this.#table(fork),
       paragraph(
@@ -111,7 +139,7 @@ export class Comparison {
   }
 
   #divergenceText(fork: Fork): string {
-    const { run } = this.#original;
+    const { run } = this.original;
     const isSameHash = fork.loaded.run.record.hash === run.record.hash;
     if (fork.changes.length === 0) {
       if (isSameHash) return `The same run, hash ${run.record.hash}.`;
@@ -126,7 +154,7 @@ export class Comparison {
   }
 
   #table(fork: Fork): HTMLElement {
-    const pair = [this.#original, fork.loaded];
+    const pair = [this.original, fork.loaded];
     const row = (name: string, text: (loaded: Loaded) => string): HTMLElement =>
       el("tr", {}, el("th", {}, name), ...pair.map((loaded) => el("td", {}, text(loaded))));
     const head = ["", "original", "fork"].map((name, i) => {
@@ -148,19 +176,14 @@ export class Comparison {
 
   #close(): void {
     this.#app.other = null;
-    this.#app.show(this.#original, null);
-    showHeader(this.#original, this.#app);
+    this.#app.show(this.original, null);
     byId("compare").hidden = true;
     this.#fork = null;
   }
 
   async #copy(fork: Fork): Promise<void> {
-    try {
-      await navigator.clipboard.writeText(testText(fork));
-      say("the test is in the clipboard");
-    } catch {
-      say("the browser does not let this page copy; save the test instead");
-    }
+    const isCopied = await copyText(testText(fork));
+    say(isCopied ? "the test is in the clipboard" : "the browser does not let this page copy; save the test instead");
   }
 }
 

@@ -5,7 +5,7 @@ import { seconds } from "../../../../runtime/index.js";
 import { RoleCode } from "../../../../sim/internal.js";
 import type { App } from "../app.js";
 import { button, byId, el, fill, heading, paragraph } from "../dom.js";
-import { changeMessage, crash, partition, planOf, type Change } from "./fork.js";
+import { changeMessage, crash, partition, type Change } from "./fork.js";
 import { actorName } from "../format.js";
 import { messageGist } from "../message-text.js";
 import { say } from "../toast.js";
@@ -20,6 +20,7 @@ const NO_PLAN =
 export function openForkDialog(app: App, run: (change: Change | null) => void): void {
   const dialog = byId("fork") as HTMLDialogElement;
   const start = (change: Change | null): void => {
+    if (![...dialog.querySelectorAll("input")].every((input) => input.reportValidity())) return;
     dialog.close();
     run(change);
   };
@@ -27,7 +28,7 @@ export function openForkDialog(app: App, run: (change: Change | null) => void): 
   fill(
     dialog,
     heading(`Fork at ${seconds(app.run.timeAt(app.cursor) || 0, 4)} s`, "Close", () => dialog.close()),
-    ...(planOf(app.run.record) === null ? [el("p", {}, NO_PLAN)] : choicesOf(app, start)),
+    ...(app.run.plan === null ? [el("p", {}, NO_PLAN)] : choicesOf(app, start)),
     replay === null ? null : paragraph("hint", "In a terminal it runs again by ", el("kbd", {}, replay)),
   );
   dialog.showModal();
@@ -113,5 +114,6 @@ function checkbox(checked = false): HTMLInputElement {
 }
 
 function numberInput(value: number, label: string): HTMLInputElement {
-  return el("input", { type: "number", min: "1", value: String(value), "aria-label": label }) as HTMLInputElement;
+  const attributes = { type: "number", min: "1", required: "", value: String(value), "aria-label": label };
+  return el("input", attributes) as HTMLInputElement;
 }

@@ -4,8 +4,14 @@
 import { seconds } from "../../../../runtime/index.js";
 import { recordPlan } from "../../recording.js";
 import type { StagePlan } from "../../sharded-plan.js";
-import type { RunRecord } from "../../../../sim/internal.js";
-import { testOfPlan, type Action, type Intervention, type Link, type Outcome } from "../../../sweep/index.js";
+import {
+  isClusterAction,
+  testOfPlan,
+  type Action,
+  type Intervention,
+  type Link,
+  type Outcome,
+} from "../../../sweep/index.js";
 import { load } from "../app.js";
 import type { Message, Run } from "../run.js";
 import type { Loaded } from "../scene.js";
@@ -23,14 +29,11 @@ export interface Fork {
   readonly loaded: Loaded;
   readonly plan: StagePlan;
   readonly outcome: Outcome;
-  readonly changes: readonly string[];
+  readonly changes: readonly Change[];
+  /** Whether a drop, delay or duplication is left out, because it came after a change. See `withChange`. */
+  readonly omitsMessageChanges: boolean;
   /** The first event that differs from the original run, or null if none does. */
   readonly divergence: number | null;
-}
-
-/** Returns the record's plan, or null if it has none and so cannot be simulated again. */
-export function planOf(record: RunRecord): StagePlan | null {
-  return record.plan as StagePlan | null;
 }
 
 /**
@@ -38,14 +41,31 @@ export function planOf(record: RunRecord): StagePlan | null {
  * the same as under Node.
  */
 export async function runFork(original: Loaded, base: Fork | null, change: Change | null): Promise<Fork> {
-  const before = base?.plan ?? planOf(original.run.record);
+  const { run } = base?.loaded ?? original;
+  const before = run.plan;
   if (before === null) throw new Error("this run has no plan");
-  const plan = change ? { ...before, interventions: [...before.interventions, change.intervention] } : before;
-  const changes = change ? [...(base?.changes ?? []), change.text] : (base?.changes ?? []);
+  const plan = change ? { ...before, interventions: withChange(run, before.interventions, change) } : before;
+  const changes = [...(base?.changes ?? []), ...(change ? [change] : [])];
+  const expected = (original.run.plan?.interventions.length ?? 0) + changes.length;
+  const omitsMessageChanges = plan.interventions.length < expected;
   const title = changes.length === 0 ? `${original.run.record.title}, again` : `${original.run.record.title}, forked`;
   const { record, outcome } = await recordPlan(plan, { title });
   const loaded = load(record);
-  return { loaded, plan, outcome, changes, divergence: divergenceOf(original.run, loaded.run) };
+  return { loaded, plan, outcome, changes, omitsMessageChanges, divergence: divergenceOf(original.run, loaded.run) };
+}
+
+/**
+ * Adds a change to the interventions of a run. The events after the change get other numbers, so the later actions on
+ * the cluster are tied to their times instead. Those on single messages are left out, since their messages are gone.
+ */
+function withChange(run: Run, interventions: readonly Intervention[], { intervention }: Change): Intervention[] {
+  const { seq } = intervention;
+  const isLater = (each: Intervention): boolean => run.isAfter(each, run.eventOfSeq(seq));
+  const later = interventions
+    .filter((each) => isLater(each) && isClusterAction(each))
+    .map((each) => ({ seq, action: each.action, atMs: each.atMs ?? run.timeAt(run.eventOfSeq(each.seq)) }))
+    .toSorted((a, b) => a.atMs - b.atMs);
+  return [...interventions.filter((each) => !isLater(each)), intervention, ...later];
 }
 
 /** Returns the first event in which two runs differ, or null if they are equal. */
@@ -76,39 +96,35 @@ export function changeMessage(
 }
 
 export function crash(run: Run, cursor: number, server: number, power: boolean, forMs: number): Change {
-  const action = { type: "crash", server, power, forMs } as const;
-  const how = power ? ", power lost," : "";
-  return {
-    intervention: after(run, cursor, action),
-    text: `crash S${server}${how} for ${forMs} ms at ${at(run, cursor)}`,
-  };
+  const text = `crash S${server}${power ? ", power lost," : ""} for ${forMs} ms`;
+  return changeAt(run, cursor, { type: "crash", server, power, forMs }, text);
+}
+
+/** Returns the links between two sets of servers, in both directions. */
+export function linksBetween(side: readonly number[], others: readonly number[]): Link[] {
+  const outgoing = side.flatMap((from) => others.map((to): Link => [from, to]));
+  return outgoing.flatMap(([from, to]): Link[] => [
+    [from, to],
+    [to, from],
+  ]);
 }
 
 /** Cuts all links, both ways, between `side` and the other servers. */
 export function partition(run: Run, cursor: number, side: readonly number[], forMs: number): Change {
   const all = Array.from({ length: run.record.servers }, (_, server) => server);
   const others = all.filter((server) => !side.includes(server));
-  const links = side.flatMap((a) =>
-    others.flatMap((b): Link[] => [
-      [a, b],
-      [b, a],
-    ]),
-  );
   const names = (servers: readonly number[]): string => servers.map((server) => `S${server}`).join(" ");
-  const text = `partition ${names(side)} | ${names(others)} for ${forMs} ms at ${at(run, cursor)}`;
-  return { intervention: after(run, cursor, { type: "cut", links, forMs }), text };
+  const text = `partition ${names(side)} | ${names(others)} for ${forMs} ms`;
+  return changeAt(run, cursor, { type: "cut", links: linksBetween(side, others), forMs }, text);
 }
 
 /** Schedules an action after the event at the cursor, and after its immediate consequences. */
-function after(run: Run, cursor: number, action: Action): Intervention {
-  return { seq: run.seq[cursor] ?? 0, action };
-}
-
-function at(run: Run, cursor: number): string {
-  return `${seconds(run.timeAt(cursor))} s`;
+function changeAt(run: Run, cursor: number, action: Action, text: string): Change {
+  return { intervention: { seq: run.seq[cursor] ?? 0, action }, text: `${text} at ${seconds(run.timeAt(cursor))} s` };
 }
 
 /** Returns the source of a test that replays the fork, in the form that `kvraft sweep --shrink` writes. */
 export function testText({ plan, changes, loaded, outcome }: Fork): string {
-  return testOfPlan(plan, `${loaded.run.record.title}: ${changes.join("; ") || "unchanged"}`, outcome);
+  const texts = changes.map(({ text }) => text);
+  return testOfPlan(plan, `${loaded.run.record.title}: ${texts.join("; ") || "unchanged"}`, outcome);
 }

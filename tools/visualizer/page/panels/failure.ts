@@ -50,8 +50,8 @@ export function showFailure(run: Run, go: (event: number) => void): void {
 }
 
 function itemOf(run: Run, { event, text }: Fault, go: (event: number) => void): HTMLElement {
-  const link = el("a", { href: `#seq=${run.seq[event]}` }, `${seconds(run.timeAt(event), 3)} s: ${text}`);
-  // Several events can share a sequence number, so the address alone is not exact.
+  const link = el("a", { href: `#event=${event}` }, `${seconds(run.timeAt(event), 3)} s: ${text}`);
+  // Following the link would discard a fork.
   link.addEventListener("click", (click) => {
     click.preventDefault();
     go(event);

@@ -41,6 +41,20 @@ function rowOf(server: number, { isUp }: ServerState, cells: readonly HTMLElemen
   return el("tr", isUp ? {} : { class: "is-down" }, el("th", {}, `S${server}`), ...cells);
 }
 
+const MOST_KEYS = 40;
+
+/**
+ * Returns the keys of these stores that a table shows, in order, and a caption that counts the others. A key is a
+ * number, which `run.text` turns into its text.
+ */
+export function shownKeys(run: Run, states: readonly ServerState[]): { keys: number[]; more: HTMLElement | null } {
+  const all = [...new Set(states.flatMap(({ store }) => [...store.keys()]))];
+  const keys = all.toSorted((a, b) => (run.text(a) < run.text(b) ? -1 : 1)).slice(0, MOST_KEYS);
+  const others = all.length - keys.length;
+  const text = `${MOST_KEYS} keys are shown, and ${others} more ${others === 1 ? "key is" : "keys are"} not.`;
+  return { keys, more: others === 0 ? null : el("caption", {}, text) };
+}
+
 /** Longer values are cut at the front, so that the latest appends stay visible. */
 const MOST_CHARACTERS = 26;
 
@@ -51,27 +65,21 @@ const MOST_CHARACTERS = 26;
 export function showStores(table: HTMLElement, run: Run, all: readonly ServerState[], isFolded: boolean): void {
   const running = all.filter(({ isUp }) => isUp);
   const states = isFolded ? running.toSorted((a, b) => b.applied - a.applied).slice(0, 1) : all;
-  // The newest version of each key. A key is a number, which `run.text` turns into its text.
-  const keys = new Map<number, number>();
-  for (const state of states) {
-    if (!state.isUp) continue;
-    for (const [key, { version }] of state.store) keys.set(key, Math.max(keys.get(key) ?? 0, version));
+  const { keys, more } = shownKeys(
+    run,
+    states.filter(({ isUp }) => isUp),
+  );
+  if (keys.length === 0) {
+    const text = running.length === 0 ? "No server is running." : "The store is empty at this moment.";
+    return fill(table, el("caption", {}, text));
   }
-  const sorted = [...keys].toSorted(([a], [b]) => (run.text(a) < run.text(b) ? -1 : 1));
-  const shown = sorted.slice(0, 40);
-  const head = el("tr", {}, el("th"), ...shown.map(([key]) => el("th", {}, run.text(key))));
+  const newestOf = (key: number): number => Math.max(...running.map(({ store }) => store.get(key)?.version ?? 0));
+  const head = el("tr", {}, el("th"), ...keys.map((key) => el("th", {}, run.text(key))));
   const rows = states.map((state, server) => {
-    const cells = shown.map(([key, newest]) => storeCell(state.isUp ? state.store.get(key) : undefined, newest));
+    const cells = keys.map((key) => storeCell(state.isUp ? state.store.get(key) : undefined, newestOf(key)));
     return isFolded ? el("tr", {}, el("th", {}, "Store"), ...cells) : rowOf(server, state, cells);
   });
-  if (shown.length === 0) {
-    fill(
-      table,
-      el("caption", {}, running.length === 0 ? "No server is running." : "The store is empty at this moment."),
-    );
-  } else {
-    fill(table, el("thead", {}, head), el("tbody", {}, ...rows));
-  }
+  fill(table, more, el("thead", {}, head), el("tbody", {}, ...rows));
 }
 
 function storeCell(stored: Stored | undefined, newest: number): HTMLElement {

@@ -1,7 +1,7 @@
 // An observer of the simulated cluster, for the visualizer's animated view.
 
 import { lowerBound } from "../../../../runtime/index.js";
-import type { CoreState, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
+import type { CoreState, ClusterEvent, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
 
 /** A server's election timer: when it was set, and when it expires. */
 export interface Timeout {
@@ -28,12 +28,16 @@ class Timeline<T> {
   }
 }
 
+const CHANGES_LINKS: ReadonlySet<string> = new Set(["faultBegan", "faultEnded", "phase", "intervened"]);
+
 /** Records what the visualizer needs beyond the run's record: election timers, cut links and slow servers. */
 export class Conditions implements ClusterObserver {
   readonly #timeouts: readonly Timeline<Timeout>[];
   readonly #links = new Timeline<readonly (readonly boolean[])[]>();
   readonly #slow = new Timeline<ReadonlySet<number>>();
   #cluster: ClusterState | null = null;
+  /** The times at which the timed cuts of a fork heal, in order. The run has no event for that. */
+  #healings: number[] = [];
 
   constructor(servers: number) {
     this.#timeouts = Array.from({ length: servers }, () => new Timeline<Timeout>());
@@ -57,6 +61,11 @@ export class Conditions implements ClusterObserver {
     this.#cluster = cluster;
   }
 
+  any({ type, atMs }: ClusterEvent): void {
+    while ((this.#healings[0] ?? Infinity) < atMs) this.#look(this.#healings.shift() as number);
+    if (CHANGES_LINKS.has(type)) this.#look(atMs);
+  }
+
   coreBegins(server: number, state: CoreState, atMs: number): void {
     this.#timeout(server, state, atMs);
   }
@@ -76,20 +85,10 @@ export class Conditions implements ClusterObserver {
     this.stepped(event);
   }
 
-  faultBegan({ atMs }: ClusterEventOf<"faultBegan">): void {
-    this.#look(atMs);
-  }
-
-  faultEnded({ atMs }: ClusterEventOf<"faultEnded">): void {
-    this.#look(atMs);
-  }
-
-  phase({ atMs }: ClusterEventOf<"phase">): void {
-    this.#look(atMs);
-  }
-
   intervened({ atMs, intervention: { action } }: ClusterEventOf<"intervened">): void {
-    this.#look(atMs);
+    if (action.type === "cut" && action.forMs !== undefined) {
+      this.#healings = [...this.#healings, atMs + action.forMs].toSorted((a, b) => a - b);
+    }
     if (action.type !== "slow") return;
     const slow = new Set(this.#slow.last);
     if (action.byMs > 0) {
@@ -102,11 +101,8 @@ export class Conditions implements ClusterObserver {
 
   /** Records which servers reach which at this time. */
   #look(ms: number): void {
-    if (this.#cluster !== null) {
-      this.#links.set(
-        ms,
-        this.#cluster.look().map(({ reaches }) => reaches),
-      );
-    }
+    const servers = this.#cluster?.look() ?? [];
+    const links = servers.map(({ reaches }) => reaches);
+    this.#links.set(ms, links);
   }
 }

@@ -74,7 +74,7 @@ export class Dots {
     const kind = `dot ${name} ${message.request === null ? "request" : "reply"}`;
     const dot = svg(
       "g",
-      { class: kind },
+      { class: kind, style: `--paint: var(--${name})` },
       svg("circle", { class: "hit", r: 18 }),
       svg("path", { class: "shape", d: SHAPES[name] }),
       svg("path", { class: "cross", d: "M-11 -11L11 11M11 -11L-11 11" }),

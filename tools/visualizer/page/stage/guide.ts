@@ -5,6 +5,8 @@ import { button, byId, el, fill } from "../dom.js";
 import type { Stop } from "./player.js";
 import type { Recording } from "./recording.js";
 
+const AFTERMATH_MS = 2000;
+
 /**
  * Runs a lesson in the visualizer. Playback pauses at each stop, and a panel shows its caption, question and answer.
  */
@@ -37,23 +39,24 @@ export class Guide {
     return this.#isAtStop ? (this.#stops[this.#step + 1] ?? null) : (this.#stops[this.#step] ?? null);
   }
 
-  /** Called when playback has reached the next stop. */
-  arrive(): void {
-    if (this.#isAtStop) this.#step++;
-    this.#isAtStop = true;
-    this.#isAnswered = false;
-    this.#draw();
+  /** The time that the slider covers during the lesson. */
+  get lengthMs(): number {
+    return (this.#stops.at(-1)?.ms ?? 0) + AFTERMATH_MS;
+  }
+
+  /** Called when playback has reached a stop. */
+  arrive({ ms, event }: Stop): void {
+    this.follow(ms, event);
     // On a small screen the reader may have scrolled away from the picture or the caption.
     for (const each of [this.#box, this.#box.closest("aside"), this.#box.closest("main")]) each?.scrollTo(0, 0);
     this.#box.querySelector<HTMLElement>("button.next")?.focus({ preventScroll: true });
   }
 
   /** Updates the panel after the user has moved to another time. */
-  follow(ms: number): void {
-    // The tolerance allows for rounding errors in times.
-    const passed = this.#stops.filter((stop) => stop.ms <= ms + 1e-6).length;
-    const isAtStop = this.#stops.some((stop) => Math.abs(stop.ms - ms) < 1e-6);
-    const step = Math.max(0, isAtStop ? passed - 1 : passed);
+  follow(ms: number, event: number): void {
+    const passed = this.#stops.filter((stop) => stop.event <= event).length;
+    const isAtStop = this.#stops[passed - 1]?.ms === ms;
+    const step = isAtStop ? passed - 1 : passed;
     if (step === this.#step && isAtStop === this.#isAtStop) return;
     this.#step = step;
     this.#isAtStop = isAtStop;
@@ -71,10 +74,12 @@ export class Guide {
     const step = steps[this.#step];
     const place = `${Math.min(this.#step + 1, steps.length)} of ${steps.length}`;
     const close = { class: "close", title: "End the lesson", "aria-label": "End the lesson", click: this.#close };
+    // On a phone, the lesson hides the header and its Share button.
+    const share = el("button", { "data-key": "s" }, "Share");
     this.#box.hidden = false;
     fill(
       this.#box,
-      el("h2", {}, title, el("span", { class: "place" }, place), el("button", close, "×")),
+      el("h2", {}, title, el("span", { class: "place" }, place), share, el("button", close, "×")),
       ...(step !== undefined && this.#isAtStop ? this.#stopped(step) : [this.#moving()]),
     );
   }

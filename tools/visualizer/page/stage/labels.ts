@@ -33,13 +33,20 @@ function shardLabel(text: string): string | undefined {
   return label;
 }
 
-/** Returns a short label for a log entry, such as "x=4". `isOwn` marks an internal entry, which clients cannot see. */
+/** Matches each write in an entry's text, such as `put my key "1"; delete y · session 1 no. 4`. */
+const WRITES = /(?:^|; )(?:(put|append) (.+?) "((?:[^"\\]|\\.)*)"|delete (.+?)(?=;| ·|$))/g;
+
+/**
+ * Returns a short label for a log entry with all its writes, such as "x=4 y+b". `isOwn` marks an internal entry, which
+ * clients cannot see.
+ */
 export function entryLabel(text: string): { readonly label: string; readonly isOwn: boolean } {
   const ofShards = shardLabel(text);
   if (ofShards !== undefined) return { label: ofShards, isOwn: true };
-  const [, kind, key, value = ""] = /^(put|append|delete) (\S+)(?: "(.*?)")?/.exec(text) ?? [];
-  if (kind === "delete") return { label: `−${key}`, isOwn: false };
-  if (kind !== undefined) return { label: `${key}${kind === "put" ? "=" : "+"}${value}`, isOwn: false };
+  const writes = Array.from(text.matchAll(WRITES), ([, kind, key, value, deleted]) =>
+    deleted === undefined ? `${key}${kind === "put" ? "=" : "+"}${value}` : `−${deleted}`,
+  );
+  if (writes.length > 0) return { label: writes.join(" "), isOwn: false };
   // A member list shows the number of its voters: "3v".
   const [, voters] = /^voters ([S\d ]+)/.exec(text) ?? [];
   if (voters !== undefined) return { label: `${voters.split(" ").length}v`, isOwn: false };
@@ -64,7 +71,8 @@ export function messageLabel(run: Run, message: Message): string {
   if (!isReply) {
     const text = run.text((fieldOf(message, "operations") as number | undefined) ?? -1);
     if (kind === "EndSession") return "leave";
-    const asked = shardLabel(text) === undefined ? /^read (?<key>\S+?);?(?= |$)/.exec(text)?.groups?.key : undefined;
+    const asked =
+      shardLabel(text) === undefined ? /^read (?<key>.+?)(?=;| at revision|$)/.exec(text)?.groups?.key : undefined;
     return asked === undefined ? (text === "" ? "join" : entryLabel(text).label) : `${asked}?`;
   }
   const status = Number(fieldOf(message, "status") ?? 0);

@@ -9,27 +9,18 @@ const SIGN = { viewBox: "-13 -13 26 26", width: 20, height: 20, "aria-hidden": "
 
 /** Renders the legend of the message shapes, and of the marks for faults. */
 export function showLegend(box: HTMLElement): void {
-  const shape = (name: string, d: string): SVGElement =>
-    svg("g", { class: `dot ${name}` }, svg("path", { class: "shape", d }));
-  const items = MESSAGE_CLASSES.map((name) => {
-    return el("span", {}, svg("svg", SIGN, shape(`${name} request`, SHAPES[name])), CLASS_NAMES[name]);
-  });
-  const reply = svg("svg", SIGN, shape("client reply", SHAPES.client));
-  const lost = svg(
-    "svg",
-    SIGN,
-    svg("g", { class: "dot lost" }, svg("path", { class: "cross", d: "M-9 -9L9 9M9 -9L-9 9" })),
-  );
-  const cut = svg(
-    "svg",
-    SIGN,
-    svg("g", { class: "link cut" }, svg("path", { class: "gap", d: "M-5 -10V10M5 -10V10" })),
-  );
   fill(
     box,
-    ...items,
-    el("span", {}, reply, "hollow: an answer"),
-    el("span", {}, lost, "lost"),
-    el("span", {}, cut, "cut link"),
+    ...MESSAGE_CLASSES.map((name) => item(CLASS_NAMES[name], "dot", "shape", SHAPES[name], name)),
+    item("hollow: an answer", "dot reply", "shape", SHAPES.client, "client"),
+    item("lost", "dot lost", "cross", "M-9 -9L9 9M9 -9L-9 9", "bad"),
+    item("cut link", "link cut", "gap", "M-5 -10V10M5 -10V10", "bad"),
   );
+}
+
+/** The classes are those of the picture, so that the same styles apply. `color` is a name in theme.ts. */
+function item(text: string, groupClass: string, pathClass: string, d: string, color: string): HTMLElement {
+  const path = svg("path", { class: pathClass, d });
+  const group = svg("g", { class: groupClass, style: `--paint: var(--${color})` }, path);
+  return el("span", {}, svg("svg", SIGN, group), text);
 }

@@ -2,6 +2,7 @@
 
 import type { Action, Link } from "../../../sweep/index.js";
 import { byId, el, fill } from "../dom.js";
+import { linksBetween } from "../fork/fork.js";
 import type { Message } from "../run.js";
 import { actorName } from "../format.js";
 import { messageGist } from "../message-text.js";
@@ -41,10 +42,6 @@ export class Menu {
     });
   }
 
-  get isOpen(): boolean {
-    return this.#box.matches(":popover-open");
-  }
-
   open(target: Target, at: Element, moment: Moment): void {
     const [title, choices] = contentOf(target, moment);
     const message = target.type === "message" ? target.message : null;
@@ -56,9 +53,11 @@ export class Menu {
     this.#box.showPopover();
     const { height, width } = this.#box.getBoundingClientRect();
     const right = place.right + ROOM;
-    const left = right + width > innerWidth ? Math.max(ROOM, place.left - width - ROOM) : right;
+    const beside = right + width > innerWidth ? place.left - width - ROOM : right;
+    const wanted = target.type === "link" ? place.left + place.width / 2 : beside;
+    const left = Math.max(ROOM, Math.min(innerWidth - width - ROOM, wanted));
     const top = Math.max(ROOM, Math.min(innerHeight - height - ROOM, place.top + place.height / 2 - height / 2));
-    this.#box.style.left = `${target.type === "link" ? place.left + place.width / 2 : left}px`;
+    this.#box.style.left = `${left}px`;
     this.#box.style.top = `${top}px`;
     buttons[0]?.focus();
   }
@@ -86,23 +85,16 @@ function contentOf(target: Target, moment: Moment): [title: string, choices: rea
   }
 }
 
-/** Returns the links between a server and all others, in both directions. */
-function linksAt(server: number, servers: number): Link[] {
-  const others = Array.from({ length: servers }, (_, other) => other).filter((other) => other !== server);
-  return others.flatMap((other): Link[] => [
-    [server, other],
-    [other, server],
-  ]);
-}
-
 function serverChoices(server: number, { event, ms, recording }: Moment): Choice[] {
   // `conditions` knows which links are cut and which servers are slow at any time.
   const { plan, conditions } = recording;
-  const links = linksAt(server, plan.servers);
-  const isUp = recording.loaded.states.at(event)[server]?.isUp === true;
+  const states = recording.loaded.states.at(event);
+  const others = [...states.keys()].filter((other) => other !== server);
+  const links = linksBetween([server], others);
+  const isUp = states[server]?.isUp === true;
   const isIsolated = links.every(([from, to]) => !conditions.reaches(from, to, ms));
   const membership: Choice =
-    standingOf(recording.loaded.states.at(event), server) === "outside"
+    standingOf(states, server) === "outside"
       ? { text: "Add to the cluster", actions: [{ type: "addServer", server }] }
       : { text: "Remove from the cluster", actions: [{ type: "removeServer", server }] };
   const isolation: Choice = isIsolated
@@ -123,15 +115,13 @@ function serverChoices(server: number, { event, ms, recording }: Moment): Choice
 }
 
 function linkChoices([a, b]: readonly [number, number], { ms, recording: { conditions } }: Moment): Choice[] {
-  const ways: readonly Link[] = [
-    [a, b],
-    [b, a],
-  ];
+  const ways = linksBetween([a], [b]);
   const works = ways.map(([from, to]) => conditions.reaches(from, to, ms));
   const cut = (links: readonly Link[]): readonly Action[] => [{ type: "cut", links }];
   return [
-    ...(works.every(Boolean) ? [{ text: "Cut both ways", actions: cut(ways) }] : []),
-    ...(works.every(Boolean) ? [] : [{ text: "Heal", actions: [{ type: "heal", links: ways }] as const }]),
+    works.every(Boolean)
+      ? { text: "Cut both ways", actions: cut(ways) }
+      : { text: "Heal", actions: [{ type: "heal", links: ways }] },
     ...ways
       .filter((_, i) => works[i])
       .map(([from, to]) => ({ text: `Cut from S${from} to S${to}`, actions: cut([[from, to]]) })),

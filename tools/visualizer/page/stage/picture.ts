@@ -5,14 +5,14 @@
 
 import { RoleCode } from "../../../../sim/internal.js";
 import { byId } from "../dom.js";
-import type { Message, Operation } from "../run.js";
+import { isRead, type Message, type Operation } from "../run.js";
 import { standingOf, type ServerState, type Standing } from "../state.js";
 import { termPaint } from "../theme.js";
 import { roleName } from "../format.js";
 import { Dots } from "./dots.js";
 import { showGroup } from "./group.js";
 import { clientBox, Places } from "./places.js";
-import { clientName, isRead, unquote } from "./story.js";
+import { clientName, unquote } from "./story.js";
 import { pressable, set, svg, write } from "./svg.js";
 import type { Moment, Recording } from "./recording.js";
 import { shortTermText, termText } from "./terms.js";
@@ -24,6 +24,8 @@ export type Target =
   | { readonly type: "message"; readonly message: Message };
 
 const CROWN = "M-20 0L-24 -20L-11 -10L0 -25L11 -10L24 -20L20 0Z";
+const GAP = "M-5 -13V13M5 -13V13";
+const ARROW = "M18 -9L32 0L18 9";
 /** A follower is labelled by its standing in the member list. */
 const FOLLOWER_LABELS: Readonly<Record<Standing, string>> = {
   voter: "follower",
@@ -219,31 +221,24 @@ export class Picture {
   // ---- links --------------------------------------------------------------------------------------------------------
 
   #makeLink(link: readonly [number, number]): LinkFigure {
-    const [a, b] = link.map((server) => this.#places.servers[server]!) as [
-      { x: number; y: number },
-      { x: number; y: number },
-    ];
+    const [from, to] = link;
+    const a = this.#places.of(from);
+    const b = this.#places.of(to);
     const line = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
     const middle = `translate(${(a.x + b.x) / 2} ${(a.y + b.y) / 2})`;
     const { scale } = this.#places;
     const along = (Math.atan2(b.y - a.y, b.x - a.x) * 180) / Math.PI;
+    const mark = (name: string, d: string, degrees: number): SVGElement =>
+      svg("path", { class: name, d, transform: `${middle} rotate(${degrees}) scale(${scale})` });
     const root = svg(
       "g",
       {},
       svg("line", { class: "hit", ...line }),
       svg("line", { class: "wire", ...line }),
-      svg("path", { class: "gap", d: "M-5 -13V13M5 -13V13", transform: `${middle} rotate(${along}) scale(${scale})` }),
+      mark("gap", GAP, along),
       // On a link that is cut one way, an arrow points to the server that receives nothing.
-      svg("path", {
-        class: "arrow forward",
-        d: "M18 -9L32 0L18 9",
-        transform: `${middle} rotate(${along}) scale(${scale})`,
-      }),
-      svg("path", {
-        class: "arrow back",
-        d: "M18 -9L32 0L18 9",
-        transform: `${middle} rotate(${along + 180}) scale(${scale})`,
-      }),
+      mark("arrow forward", ARROW, along),
+      mark("arrow back", ARROW, along + 180),
     );
     pressable(root, () => this.#press({ type: "link", link }, root));
     return { link, root };

@@ -24,8 +24,8 @@ export interface Stop {
 /** Controls the position in a recording: it plays, steps and jumps. */
 export class Player {
   ms = 0;
-  /** The exact event at which the player stopped, since several events can share one time. If null, `ms` decides. */
-  #event: number | null = null;
+  /** The exact event at which the player stopped, since several events can share one time. Without it, `ms` decides. */
+  #event: number | undefined;
   isPlaying = false;
   #speed = FIRST_SPEED;
   #last = 0;
@@ -33,7 +33,7 @@ export class Player {
   readonly #stillness = matchMedia("(prefers-reduced-motion: reduce)");
   /** Returns the next stop, or null if there is none. */
   nextStop: () => Stop | null = () => null;
-  onStop: () => void = () => {};
+  onStop: (stop: Stop) => void = () => {};
 
   get speed(): number {
     return SPEEDS[this.#speed] as number;
@@ -44,17 +44,12 @@ export class Player {
   }
 
   eventIn(recording: Recording): number {
-    return this.#event ?? recording.loaded.run.eventAt(this.ms);
+    return recording.loaded.run.eventAt(this.ms, this.#event);
   }
 
-  goTo(ms: number, event: number | null = null): void {
+  goTo(ms: number, event?: number): void {
     this.ms = Math.max(0, ms);
     this.#event = event;
-  }
-
-  /** Call this when the recording changes, because the stored event index is then invalid. */
-  forgetEvent(): void {
-    this.#event = null;
   }
 
   changeSpeed(by: number): void {
@@ -90,6 +85,6 @@ export class Player {
     if (stop === null || stop.ms < before || this.ms < stop.ms) return;
     this.goTo(stop.ms, stop.event);
     this.isPlaying = false;
-    this.onStop();
+    this.onStop(stop);
   }
 }

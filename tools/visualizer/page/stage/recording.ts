@@ -2,11 +2,12 @@
 // playback.
 
 import { checkLinearizable, type HistoryEvent } from "../../../../sim/internal.js";
-import type { Outcome } from "../../../sweep/index.js";
-import { recordPlan } from "../../recording.js";
+import type { Intervention, Outcome } from "../../../sweep/index.js";
+import { recordPlan, type RecordedRun } from "../../recording.js";
 import type { StagePlan } from "../../sharded-plan.js";
 import { load } from "../app.js";
 import type { Loaded } from "../scene.js";
+import { planOf, titleOf, type Source } from "./source.js";
 import { storyOf, type StoryEvent } from "./story.js";
 import { Conditions } from "./conditions.js";
 
@@ -44,37 +45,32 @@ export class Recording {
   readonly #history: readonly HistoryEvent[];
   #judged = { events: -1, verdict: null as Verdict | null };
 
-  private constructor(
-    plan: StagePlan,
-    loaded: Loaded,
-    conditions: Conditions,
-    outcome: Outcome,
-    history: readonly HistoryEvent[],
-  ) {
-    this.plan = plan;
-    this.loaded = loaded;
+  private constructor({ record, outcome }: RecordedRun, conditions: Conditions, history: readonly HistoryEvent[]) {
+    this.plan = record.plan as StagePlan;
+    this.loaded = load(record);
     this.conditions = conditions;
     this.outcome = outcome;
     this.#history = history;
-    const { run } = loaded;
-    this.story = storyOf(run, plan);
+    const { run } = this.loaded;
+    this.story = storyOf(run, this.plan);
     const ends = run.messages.map(({ ends: [end], sent }) =>
       end === undefined ? 0 : run.timeAt(end) - run.timeAt(sent),
     );
     this.longestMs = ends.reduce((most, ms) => Math.max(most, ms), 100);
   }
 
-  /** Runs the plan in the page. */
-  static async record(plan: StagePlan, title: string): Promise<Recording> {
+  /** Simulates a source in the page. @throws InvalidArgumentError if it cannot be simulated */
+  static async record(source: Source, forMs: number, interventions?: readonly Intervention[]): Promise<Recording> {
+    const plan = planOf(source, forMs, interventions);
     const conditions = new Conditions(plan.servers);
     let history: readonly HistoryEvent[] = [];
-    const { record, outcome } = await recordPlan(plan, {
-      title,
+    const recorded = await recordPlan(plan, {
+      title: titleOf(source),
       observers: [conditions],
       onHistory: (events) => (history = events),
       pace: { everyMs: YIELD_INTERVAL_MS, pause: () => new Promise((resolve) => setTimeout(resolve, 0)) },
     });
-    return new Recording(plan, load(record), conditions, outcome, history);
+    return new Recording(recorded, conditions, history);
   }
 
   /** Returns the checker's verdict on the history up to `ms`. */

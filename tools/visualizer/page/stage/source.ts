@@ -5,6 +5,7 @@ import { quietConditions } from "../../../../sim/internal.js";
 import { type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
 import { planOfLesson, type Lesson } from "../../lesson.js";
 import { checkStagePlan, type StagePlan } from "../../sharded-plan.js";
+import type { Loaded } from "../scene.js";
 
 /** A simulation without an end, whose recording is extended as the user watches. */
 export interface Endless {
@@ -16,11 +17,11 @@ export interface Endless {
   readonly members?: number | undefined;
 }
 
-/** The input of the visualizer: an endless simulation, a lesson, or the plan of a run that was recorded elsewhere. */
+/** The input of the visualizer: an endless simulation, a lesson, or a run that was recorded elsewhere. */
 export type Source =
   | Endless
   | { readonly type: "lesson"; readonly name: string; readonly lesson: Lesson }
-  | { readonly type: "plan"; readonly plan: Plan };
+  | { readonly type: "recorded"; readonly loaded: Loaded };
 
 export const FIRST_SOURCE: Endless = { type: "endless", engine: "raft", servers: 5, seed: 1 };
 /**
@@ -47,15 +48,25 @@ const SETTINGS: Plan["raft"] = {
   checkQuorum: false,
 };
 
-/** Returns the plan that runs a source for `forMs`. A longer plan starts with the same events. */
-export function planOf(source: Source, forMs: number, interventions: readonly Intervention[]): StagePlan {
-  const plan =
-    source.type === "endless"
-      ? endlessPlan(source, forMs)
-      : source.type === "lesson"
-        ? planOfLesson(source.lesson)
-        : source.plan;
-  return checkStagePlan({ ...plan, clients: withPerson(plan.clients), interventions });
+/**
+ * Returns the plan that runs a source for `forMs`. A longer plan starts with the same events. A recorded run keeps its
+ * own length, and by default its interventions.
+ */
+export function planOf(source: Source, forMs: number, interventions?: readonly Intervention[]): StagePlan {
+  const plan = ownPlanOf(source, forMs);
+  if (plan === null) throw new Error("this run was only written down, and cannot be played");
+  return checkStagePlan({ ...plan, clients: withPerson(plan.clients), ...(interventions && { interventions }) });
+}
+
+function ownPlanOf(source: Source, forMs: number): StagePlan | null {
+  if (source.type === "recorded") return source.loaded.run.plan;
+  return source.type === "lesson" ? planOfLesson(source.lesson, forMs) : endlessPlan(source, forMs);
+}
+
+export function titleOf(source: Source): string {
+  if (source.type === "recorded") return source.loaded.run.record.title;
+  if (source.type === "lesson") return source.lesson.title;
+  return `${source.engine === "raft" ? "Raft" : "Multi-Paxos"}, ${source.servers} servers, seed ${source.seed}`;
 }
 
 /** Makes sure that the last client has no operations of its own. That client sends the user's requests. */

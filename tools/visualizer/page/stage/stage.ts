@@ -1,17 +1,18 @@
 // The visualizer's animated view (the "stage"). It connects the simulation (play-session.ts), the playback clock
 // (player.ts), the drawing (picture.ts) and the controls.
 //
-// - A source says what to simulate: a lesson, a given plan, or an endless run that grows while the user watches.
-// - A recording is the result of simulating a source with the user's interventions. The view plays it back.
-// - A scene is a source, those interventions and a moment. The address, which is the URL's fragment, encodes a scene.
+// - A source says what to simulate: a lesson, a recorded run, or an endless run.
+// - A recording is the result of simulating a source with the user's interventions. The view plays it back, and extends
+//   it while the user watches.
+// - An address, which is the URL's fragment, encodes a source, those interventions and a moment.
 
-import type { Action, Link, Plan } from "../../../sweep/index.js";
-import { button, byId, el, fill } from "../dom.js";
+import type { Action, Link } from "../../../sweep/index.js";
+import { writeAddress, writeAddressSoon, type Address, type Lessons } from "../address.js";
+import { button, byId, copyText, el, fill } from "../dom.js";
 import { action, listenToKeys } from "../keys.js";
 import type { Message } from "../run.js";
 import type { Loaded } from "../scene.js";
 import { say } from "../toast.js";
-import { addressOf, readAddress, type Lessons, type Scene } from "./address.js";
 import { listenToOperationForm } from "./ask-form.js";
 import { Guide } from "./guide.js";
 import { showLegend } from "./legend.js";
@@ -20,7 +21,7 @@ import { Panel } from "./panel.js";
 import { Picture } from "./picture.js";
 import { Player, speedText } from "./player.js";
 import { PlaySession } from "./play-session.js";
-import { FIRST_SOURCE, SIZES, type Endless, type Source } from "./source.js";
+import { FIRST_SOURCE, SIZES, titleOf, type Endless, type Source } from "./source.js";
 import type { Moment, Recording } from "./recording.js";
 import { firstElectionMs } from "./story.js";
 
@@ -30,8 +31,6 @@ const BEFORE_MS = 150;
 const READING_MS = 900;
 /** From this playback speed on, only the major events are narrated. */
 const HIGH_SPEED = 0.25;
-/** The URL is updated once the view has rested this long. */
-const ADDRESS_MS = 250;
 
 /** Shows a simulation that the user can watch, pause and change. */
 export class Stage {
@@ -51,19 +50,11 @@ export class Stage {
   #needsRedraw = true;
   /** The real time at which the narration last changed. */
   #spokenAt = 0;
-  /** The address that was last written. It is empty for a given plan, which no address encodes. */
-  #address = "";
-  #addressTimer = 0;
 
   /** `toTimeline` is called to show the same moment in the timeline view. */
-  constructor(lessons: Lessons, toTimeline: (recording: Recording, event: number) => void) {
+  constructor(lessons: Lessons, toTimeline: (source: Source, loaded: Loaded, event: number) => void) {
     this.#lessons = lessons;
-    const onNewRecording = (): void => {
-      // The player's current event is an index into the old recording.
-      this.#player.forgetEvent();
-      this.#needsRedraw = true;
-    };
-    this.#session = new PlaySession(FIRST_SOURCE, onNewRecording);
+    this.#session = new PlaySession(FIRST_SOURCE, () => (this.#needsRedraw = true));
     this.#menu = new Menu((actions, message) => void this.#act(actions, message));
     this.#picture = new Picture((target, at) => {
       const moment = this.#moment();
@@ -75,13 +66,13 @@ export class Stage {
     const countClients = (): number => this.#session.recording?.plan.clients.length ?? 0;
     listenToOperationForm((operation) => void this.#act([operation], null), countClients);
     this.#player.nextStop = () => this.#guide?.nextStop ?? null;
-    this.#player.onStop = () => this.#guide?.arrive();
+    this.#player.onStop = (stop) => this.#guide?.arrive(stop);
 
     const switchToTimeline = (): void => {
       const moment = this.#moment();
       if (moment === null) return;
       this.#pause();
-      toTimeline(moment.recording, moment.event);
+      toTimeline(this.#session.source, moment.recording.loaded, moment.event);
     };
     this.#bindControls(switchToTimeline);
     showLegend(byId("stage-legend"));
@@ -90,38 +81,28 @@ export class Stage {
 
   // ---- scenes -------------------------------------------------------------------------------------------------------
 
-  /** Opens the simulation that a URL describes, or the default one if the URL is invalid. */
-  async openAddress(hash: string): Promise<void> {
-    if (hash === this.#address && hash !== "") return;
-    try {
-      await this.open(readAddress(hash, this.#lessons));
-    } catch (error) {
-      say(`This address cannot be shown: ${(error as Error).message}`);
-      await this.open({ source: FIRST_SOURCE, interventions: [], ms: null });
-    }
-  }
-
-  async open({ interventions, ms, source }: Scene): Promise<void> {
+  async open(address: Address): Promise<void> {
+    const { source, interventions, ms, event, guide } = address;
     this.#leaveLesson();
     this.#player.isPlaying = false;
-    await this.#session.open(source, interventions, ms ?? 0);
-    const recording = this.#session.recording as Recording;
+    const recording = await this.#session.open(source, interventions, ms ?? 0);
+    if (recording === null) return;
     const defaultMs = source.type === "endless" ? firstElectionMs(recording.story) - BEFORE_MS : 0;
-    this.#player.goTo(ms ?? defaultMs);
+    this.#player.goTo(ms ?? defaultMs, event);
 
-    if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, recording);
-    this.#showSource(source);
+    if (source.type === "lesson" && guide !== "off" && !interventions?.length) this.#teach(source.lesson, recording);
+    this.#showSource(source, recording);
+    this.#spokenAt = 0;
     // Stay paused if the link names a moment, or if the lesson begins with a stop.
-    if (ms === null && this.#guide?.isAtStop !== true) this.#play();
-    this.#refresh();
+    if (ms === undefined && this.#guide?.isAtStop !== true) this.#play();
+    writeAddress(address);
   }
 
-  /** Shows an event of a run. If that is not the current recording, the run's plan is simulated first. */
-  async showEvent(loaded: Loaded, plan: Plan, event: number): Promise<void> {
+  /** Shows an event of a run of `source`. If that is not the current recording, the run is simulated first. */
+  async showEvent(source: Source, loaded: Loaded, event: number): Promise<void> {
     const ms = loaded.run.timeAt(event);
     if (loaded !== this.#session.recording?.loaded) {
-      const { interventions } = plan;
-      return this.open({ source: { type: "plan", plan }, interventions, ms });
+      return this.open({ source, interventions: loaded.run.plan?.interventions, ms, event });
     }
     this.#player.goTo(ms, event);
     this.#afterJump();
@@ -133,7 +114,7 @@ export class Stage {
       this.#openLessons();
     };
     this.#guide = new Guide(lesson, recording, () => this.#play(), end);
-    this.#guide.follow(this.#player.ms);
+    this.#guide.follow(this.#player.ms, this.#player.eventIn(recording));
   }
 
   #leaveLesson(): void {
@@ -145,19 +126,17 @@ export class Stage {
   #openEndless(change: Partial<Endless>): void {
     const { source } = this.#session;
     const endless = source.type === "endless" ? source : FIRST_SOURCE;
-    void this.open({ source: { ...endless, ...change }, interventions: [], ms: null });
+    void this.open({ source: { ...endless, ...change } });
   }
 
-  #showSource(source: Source): void {
-    const { engine = "raft", members, servers } = (this.#session.recording as Recording).plan;
+  #showSource(source: Source, { plan }: Recording): void {
+    const { engine = "raft", members, servers } = plan;
     (byId("stage-engine") as HTMLSelectElement).value = engine;
     const size = byId("stage-size") as HTMLSelectElement;
     const shown = members === undefined ? String(servers) : `${members.first} of ${servers}`;
     fill(size, ...[...new Set([...SIZES, shown])].map((value) => el("option", { value }, `${value} servers`)));
     size.value = shown;
-
-    const algorithm = engine === "raft" ? "Raft" : "Multi-Paxos";
-    document.title = `${source.type === "lesson" ? source.lesson.title : algorithm} · kvraft`;
+    document.title = `${titleOf(source)} · kvraft`;
   }
 
   // ---- what people do -----------------------------------------------------------------------------------------------
@@ -169,18 +148,26 @@ export class Stage {
   async #act(actions: readonly Action[], message: Message | null): Promise<void> {
     const moment = this.#moment();
     if (moment === null || actions.length === 0) return;
+    const { run } = moment.recording.loaded;
     try {
       if (message === null) {
-        await this.#session.act(moment.event, actions);
+        await this.#session.act(run, moment.event, actions);
       } else {
-        await this.#session.divert(moment.event, message.sent, actions[0] as Action);
+        await this.#session.divert(run, moment.event, message.sent, actions[0] as Action);
       }
       // The lesson's captions no longer match the changed run.
       this.#leaveLesson();
       this.#play();
+      this.#afterChange();
     } catch (error) {
       say(`That cannot be done: ${(error as Error).message}`);
     }
+  }
+
+  #afterChange(): void {
+    // The player's current event is an index into the old recording.
+    this.#player.goTo(this.#player.ms);
+    this.#writeAddress(writeAddress);
   }
 
   #healAll(): void {
@@ -247,8 +234,8 @@ export class Stage {
   }
 
   async #undo(): Promise<void> {
-    if (this.#session.canUndo) {
-      await this.#session.undo();
+    if (await this.#session.undo()) {
+      this.#afterChange();
     } else {
       say("You have done nothing yet.");
     }
@@ -256,14 +243,9 @@ export class Stage {
 
   async #share(): Promise<void> {
     this.#pause();
-    this.#writeAddress();
-    if (this.#address === "") return say("This run is in no address; send the file.");
-    try {
-      await navigator.clipboard.writeText(location.href);
-      say("The link is in the clipboard.");
-    } catch {
-      say("Copy the address of this page: it leads here.");
-    }
+    this.#writeAddress(writeAddress);
+    const isCopied = await copyText(location.href);
+    say(isCopied ? "The link is in the clipboard." : "Copy the address of this page: it leads here.");
   }
 
   #explain(): void {
@@ -285,15 +267,14 @@ export class Stage {
   }
 
   #openLessons(): void {
-    const lessons = Object.entries(this.#lessons);
-    const open = (name: string) => (): void => {
+    const open = (source: Source) => (): void => {
       this.#lessonList.close();
-      const lesson = this.#lessons[name];
-      if (lesson) void this.open({ source: { type: "lesson", name, lesson }, interventions: [], ms: null });
+      void this.open({ source });
     };
-    const items = lessons.map(([name, { summary, title }]) =>
-      el("li", {}, el("button", { click: open(name) }, el("b", {}, title), el("span", {}, summary))),
-    );
+    const items = Object.entries(this.#lessons).map(([name, lesson]) => {
+      const click = open({ type: "lesson", name, lesson });
+      return el("li", {}, el("button", { click }, el("b", {}, lesson.title), el("span", {}, lesson.summary)));
+    });
     fill(
       this.#lessonList,
       el("h2", {}, "Lessons"),
@@ -313,7 +294,8 @@ export class Stage {
 
   #pause(): void {
     this.#player.isPlaying = false;
-    this.#refresh();
+    this.#needsRedraw = true;
+    this.#writeAddress(writeAddressSoon);
   }
 
   #step(direction: 1 | -1): void {
@@ -331,22 +313,17 @@ export class Stage {
   /** Pauses at the moment to which the user has jumped, and brings the lesson and the narration there. */
   #afterJump(): void {
     this.#pause();
-    this.#guide?.follow(this.#player.ms);
+    const moment = this.#moment();
+    if (moment !== null) this.#guide?.follow(moment.ms, moment.event);
     this.#spokenAt = 0;
   }
 
-  /** Schedules a redraw and an update of the URL. */
-  #refresh(): void {
-    this.#needsRedraw = true;
-    clearTimeout(this.#addressTimer);
-    this.#addressTimer = window.setTimeout(() => this.#writeAddress(), ADDRESS_MS);
-  }
-
-  #writeAddress(): void {
-    if (this.#root.hidden || this.#player.isPlaying) return;
+  #writeAddress(write: (address: Address) => void): void {
+    const moment = this.#moment();
+    if (moment === null) return;
     const { interventions, source } = this.#session;
-    this.#address = addressOf({ source, interventions, ms: this.#player.ms });
-    if (this.#address !== "") history.replaceState(null, "", this.#address);
+    const guide = source.type === "lesson" && this.#guide === null ? "off" : undefined;
+    write({ source, interventions, ms: moment.ms, event: moment.event, guide });
   }
 
   #moment(): Moment | null {
@@ -363,10 +340,15 @@ export class Stage {
     this.#player.frame(recording, nowMs);
     if (!wasPlaying && !this.#needsRedraw) return;
 
-    this.#needsRedraw = false;
+    if (wasPlaying && this.#session.source.type === "recorded" && this.#player.ms >= recording.plan.chaosMs) {
+      this.#player.isPlaying = false;
+      say("The recorded run ends here.");
+    }
     // The player may have paused by itself, as it does at a lesson's stop.
-    if (wasPlaying && !this.#player.isPlaying) this.#refresh();
-    void this.#session.keepGoing(this.#player.ms, this.#player.speed);
+    if (wasPlaying && !this.#player.isPlaying) this.#pause();
+    this.#needsRedraw = false;
+    // The first recording of a lesson reaches all its stops.
+    if (!this.#guide?.nextStop) void this.#session.keepGoing(this.#player.ms, wasPlaying ? this.#player.speed : 0);
     this.#draw(this.#moment() as Moment, nowMs);
   };
 
@@ -378,7 +360,7 @@ export class Stage {
     this.#narrate(moment, nowMs);
 
     // The scrubber covers the plan's phase of faults and operations, and not the final checks that follow it.
-    this.#scrubber.max = String(Math.ceil(recording.plan.chaosMs));
+    this.#scrubber.max = String(Math.ceil(Math.max(ms, this.#guide?.lengthMs ?? recording.plan.chaosMs)));
     this.#scrubber.value = String(ms);
     this.#scrubber.setAttribute("aria-valuetext", `${(ms / 1000).toFixed(2)} seconds`);
     byId("stage-time").textContent = `${(ms / 1000).toFixed(2)} s`;

@@ -4,7 +4,8 @@
 import { EventKind, RoleCode, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
 import type { StagePlan } from "../../sharded-plan.js";
-import type { Operation, Run } from "../run.js";
+import { isRead, type Operation, type Run } from "../run.js";
+import { ServerState } from "../state.js";
 import { shardSentence } from "./group.js";
 import { termText } from "./terms.js";
 
@@ -28,17 +29,6 @@ const ASKS_FOR_VOTES = "asks for votes";
 const OPERATOR_NOTE = "operator: ";
 const INTERVENTION_NOTE = "by hand";
 
-/** A server's state as of the last event that the narrator has processed. */
-interface Known {
-  role: number;
-  term: number;
-  votes: number;
-  lastIndex: number;
-  isUp: boolean;
-  voters: readonly number[];
-  learners: readonly number[];
-}
-
 /** Names a client. The last one sends the viewer's own requests, and the mover moves the shard in a sharded lesson. */
 export function clientName(plan: StagePlan, client: number): string {
   if (client === plan.sharding?.mover) return "mover";
@@ -58,7 +48,8 @@ export function firstElectionMs(story: readonly StoryEvent[]): number {
 class Narrator {
   readonly #run: Run;
   readonly #plan: StagePlan;
-  readonly #servers: readonly Known[];
+  /** The servers' state as of the last event that the narrator has processed. */
+  readonly #servers: readonly ServerState[];
   readonly #story: StoryEvent[] = [];
   /** The user's interventions that are still to come, except those that drop, delay or duplicate a single message. */
   readonly #actions: ClusterAction[];
@@ -69,10 +60,7 @@ class Narrator {
     this.#plan = plan;
     const interventions = plan.interventions.filter(isClusterAction).sort((a, b) => a.seq - b.seq);
     this.#actions = interventions.map(({ action }) => action);
-    const all = Array.from({ length: plan.servers }, (_, server) => server);
-    this.#servers = all.map(() => {
-      return { role: RoleCode.follower, term: 0, votes: 0, lastIndex: 0, isUp: false, voters: all, learners: [] };
-    });
+    this.#servers = Array.from({ length: plan.servers }, () => new ServerState());
   }
 
   tell(): StoryEvent[] {
@@ -100,7 +88,6 @@ class Narrator {
       case EventKind.start:
         return this.#start(server, run.step(event), run.timeAt(event));
       case EventKind.crash:
-        (this.#servers[server] as Known).isUp = false;
         return `S${server} crashes. Only what is on its disk remains.`;
       case EventKind.pause:
         return `S${server} falls asleep.`;
@@ -160,7 +147,10 @@ class Narrator {
         // Links are directed, so two of them are the connection between a pair of servers.
         if (links.length === 1) return `S${from} ${isCut ? "can no longer" : "can again"} reach S${to}.`;
         if (links.length === 2) return `The link between S${from} and S${to} ${isCut ? "breaks" : "works again"}.`;
-        return isCut ? `S${from} is cut off from all others.` : "The links work again.";
+        if (!isCut) return "The links work again.";
+        return links.every((link) => link.includes(from))
+          ? `S${from} is cut off from all others.`
+          : "The network splits.";
       }
       case "slow":
         return `S${action.server} ${action.byMs > 0 ? "becomes slow: its messages take longer" : "has its usual speed again"}.`;
@@ -170,52 +160,46 @@ class Narrator {
     }
   }
 
-  #start(server: number, { t: term = 0, s: snapshotIndex = 0, e: entries = [] }: StepData, ms: number): string {
-    const known = this.#servers[server] as Known;
-    const lastIndex = snapshotIndex + entries.length;
-    Object.assign(known, { isUp: true, role: RoleCode.follower, term, votes: 0, lastIndex });
+  #start(server: number, step: StepData, ms: number): string {
+    const known = this.#servers[server] as ServerState;
+    known.stop();
+    known.change(step);
 
     const isFirstStart = ms < 1;
     if (isFirstStart && this.#plan.sharding !== undefined) return "The shard map and its groups start.";
     if (isFirstStart) return `${this.#servers.length} servers start. Nobody leads yet.`;
-    return `S${server} starts again, with ${termText(this.#plan, term)} and the log from its disk.`;
+    return `S${server} starts again, with ${termText(this.#plan, known.term)} and the log from its disk.`;
   }
 
   /** Notes a change of a server's state, and narrates its most important part. A step has only what has changed. */
   #step(server: number, step: StepData): string | null {
-    const known = this.#servers[server] as Known;
+    const known = this.#servers[server] as ServerState;
+    const everybody = [...this.#servers.keys()];
+    const { role: formerRole, lastIndex: formerLastIndex, learners } = known;
+    const before = { voters: known.voters ?? everybody, learners };
+    known.change(step);
 
-    // A step that changes the member list is narrated as only that.
-    const { m: voters, n: learners = [] } = step;
-    if (voters !== undefined) {
-      const sentence = membersSentence(known, server, voters, learners);
-      Object.assign(known, { voters, learners });
-      return sentence;
+    // A step that changes the member list is narrated as only that, and only on the leader.
+    if (step.m !== undefined) {
+      return formerRole === RoleCode.leader ? membersSentence(before, server, step.m, known.learners) : null;
     }
-
-    const { r: role, t: term, g: granters } = step;
-    const formerRole = known.role;
-    if (term !== undefined) known.term = term;
-    if (granters !== undefined) known.votes = granters.length;
-    if (role !== undefined) known.role = role;
-    const overwrittenFrom = trackLog(known, step);
 
     const inTerm = termText(this.#plan, known.term);
     if (known.role !== formerRole) {
-      const { length } = known.voters;
-      if (known.role === RoleCode.leader) return `S${server} wins ${inTerm} with ${known.votes} of ${length} votes.`;
+      const votes = `${known.votes.length} of ${before.voters.length} votes`;
+      if (known.role === RoleCode.leader) return `S${server} wins ${inTerm} with ${votes}.`;
       if (known.role === RoleCode.candidate) {
         return `S${server} hears from no leader. It ${ASKS_FOR_VOTES} in ${inTerm}.`;
       }
       if (formerRole === RoleCode.leader) return `S${server} hears of ${inTerm}, and no longer leads.`;
     }
 
-    const { v: votedFor, c: commitIndex } = step;
+    const { v: votedFor, c: commitIndex, f: firstIndex = Infinity } = step;
     if (votedFor !== undefined && votedFor >= 0 && votedFor !== server) {
       return `S${server} votes for S${votedFor} in ${inTerm}.`;
     }
-    if (overwrittenFrom !== null) {
-      return `S${server} replaces its entries from ${overwrittenFrom} on with the leader's.`;
+    if (firstIndex <= formerLastIndex) {
+      return `S${server} replaces its entries from ${firstIndex} on with the leader's.`;
     }
     if (commitIndex === undefined || commitIndex <= this.#committed) return null;
     this.#committed = commitIndex;
@@ -240,10 +224,6 @@ class Narrator {
   }
 }
 
-export function isRead({ name }: Operation): boolean {
-  return name === "get" || name === "read";
-}
-
 export function unquote(text: string): string {
   return text.replace(/^"(.*)"$/, "$1");
 }
@@ -257,24 +237,13 @@ function requestText(operation: Operation): string {
   return `to set ${key} to ${unquote(argument)}`;
 }
 
-/** Updates `known.lastIndex`. Returns the index from which the step overwrites entries, or null if it does not. */
-function trackLog(known: Known, { s: snapshotIndex, f: firstIndex, e: entries = [] }: StepData): number | null {
-  if (snapshotIndex !== undefined) known.lastIndex = Math.max(known.lastIndex, snapshotIndex);
-  if (firstIndex === undefined) return null;
-  const isOverwrite = firstIndex <= known.lastIndex;
-  known.lastIndex = firstIndex + entries.length - 1;
-  return isOverwrite ? firstIndex : null;
-}
-
-/** Describes the change of a server's member list, if that server leads. */
+/** Describes how a leader has changed its member list. */
 function membersSentence(
-  before: Readonly<Known>,
+  before: { readonly voters: readonly number[]; readonly learners: readonly number[] },
   server: number,
   voters: readonly number[],
   learners: readonly number[],
 ): string | null {
-  if (before.role !== RoleCode.leader) return null;
-
   const quorum = `A majority is ${Math.floor(voters.length / 2) + 1} of ${voters.length} voters.`;
   const promoted = voters.find((id) => !before.voters.includes(id));
   if (promoted !== undefined) return `S${server} makes S${promoted} a voter. ${quorum}`;

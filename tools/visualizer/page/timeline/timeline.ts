@@ -40,7 +40,7 @@ export function drawTimeline(surface: Surface, scene: Scene): void {
   drawCursor(surface, scene);
 }
 
-function drawGrid(surface: Surface, { theme, viewport, lanes }: Scene): void {
+function drawGrid(surface: Surface, { theme, viewport, lanes, caption }: Scene): void {
   const step = tickStep(viewport.spanMs, viewport.width, 84);
   const digits = Math.max(0, Math.min(4, 3 - Math.floor(Math.log10(step))));
   for (let ms = Math.ceil(viewport.fromMs / step) * step; ms <= viewport.toMs; ms += step) {
@@ -48,7 +48,8 @@ function drawGrid(surface: Surface, { theme, viewport, lanes }: Scene): void {
     if (x < GUTTER) continue;
     surface.line(theme.line, 1, [x, AXIS_HEIGHT - 5, x, lanes.height]);
     const text = `${seconds(Math.abs(ms) < 1e-9 ? 0 : ms, digits)} s`;
-    if (x < surface.width - 22) surface.text(theme.dim, "11px", text, x, AXIS_HEIGHT / 2 - 1, "center");
+    const isClear = x < surface.width - 22 && (caption === "" || x > GUTTER + 22);
+    if (isClear) surface.text(theme.dim, "11px", text, x, AXIS_HEIGHT / 2 - 1, "center");
   }
 }
 
@@ -101,7 +102,7 @@ function drawMarks(surface: Surface, { theme, viewport, loaded, matches, diverge
 }
 
 function drawLabels(surface: Surface, { theme, loaded, cursor, caption, lanes }: Scene): void {
-  surface.text(theme.diverge, "600 11px", caption, 12, AXIS_HEIGHT + 8);
+  surface.text(theme.diverge, "600 11px", caption, 12, AXIS_HEIGHT / 2 - 1);
   const every = Math.ceil(11 / lanes.rowHeight);
   for (let client = 0; client < loaded.run.record.clients && !loaded.run.hasPrograms; client += every) {
     surface.text(theme.dim, "11px", every === 1 ? `client ${client}` : `c${client}`, 12, lanes.rowY(client, 0));

@@ -77,6 +77,6 @@ export class Viewport {
 export function tickStep(spanMs: number, width: number, leastPx: number): number {
   const least = (spanMs / width) * leastPx;
   const power = 10 ** Math.floor(Math.log10(least));
-  for (const factor of [1, 2, 5, 10]) if (factor * power >= least) return factor * power;
+  for (const factor of [1, 2, 5]) if (factor * power >= least) return factor * power;
   return 10 * power;
 }
