@@ -37,11 +37,13 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
     maxWorkers: "100%",
     expect: { poll: { timeout: 20_000 } },
   },
-  // These need Chromium, which paints on all cores.
+  // These need Chromium and Firefox, which paint on all cores.
   browser: {
     include: ["test/**/*.browser.ts"],
     globalSetup: compile,
     isolate: false,
+    // Firefox is driven over a WebSocket, which Node 20 has only behind a flag.
+    execArgv: "WebSocket" in globalThis ? [] : ["--experimental-websocket"],
     maxWorkers: 1,
     provide: { limitMs: 60_000 },
     expect: { poll: { timeout: 50_000 } },
