@@ -7,7 +7,7 @@ import type { Report } from "../../server/monitoring/http.js";
 import { loadBetween, transferCommand, viewOf, type Load, type NodeView } from "../../server/monitoring/rates.js";
 import type { Sample } from "../../server/protocol/status.js";
 import { FULL, fullness, NEARLY_FULL } from "../../server/protocol/store-status.js";
-import { byId, el, fill } from "../visualizer/page/dom.js";
+import { byId, copyText, el, fill } from "../visualizer/page/dom.js";
 import { defineColors, termColor, themeOf } from "../visualizer/page/theme.js";
 import { showFindings } from "./findings.js";
 import { plot } from "./plot.js";
@@ -25,7 +25,7 @@ interface DataPoint {
   readonly lag: ReadonlyMap<number, number | null>;
 }
 
-let last: { readonly report: Report; readonly atMs: number } | null = null;
+let last: { readonly report: Report; readonly atMs: number; readonly date: Date } | null = null;
 /** The flags with which a `kvraft` command reaches this cluster, for the command that the page suggests. */
 let clientFlags: ClientFlags = { flags: "", note: "" };
 let history: DataPoint[] = [];
@@ -43,7 +43,7 @@ function show(report: Report, atMs: number): void {
     last && loadBetween(last.report.samples, samples, { group, kind, seconds: (atMs - last.atMs) / 1000 });
   const lag = new Map(view.nodes.map((node) => [node.id, node.lag]));
   history = [...history, { reads: load("reads"), writes: load("writes"), lag }].slice(-POINTS);
-  last = { report, atMs };
+  last = { report, atMs, date: new Date() };
 
   const alive = samples.filter(({ status }) => status !== null).length;
   const all = alive === 1 ? "the only node answers" : `all ${alive} nodes answer`;
@@ -52,6 +52,7 @@ function show(report: Report, atMs: number): void {
   // Without a leader, a restarted node cannot tell that its last change of members has finished.
   const isChanging = view.leader !== null && view.nodes.some((node) => node.group?.isChangingMembers);
   const change = isChanging ? "; the members are changing" : "";
+  document.body.classList.remove("stale");
   showSummary(`${leads}; ${nodes}${change}${verdict === null ? "" : `; ${verdict}`}.`);
   showFindings(findings);
   const status = samples.find((sample) => sample.status !== null)?.status;
@@ -62,7 +63,27 @@ function show(report: Report, atMs: number): void {
   showPlots(view.nodes);
   const command = `${transferCommand(samples, group)} ${clientFlags.flags}`.trim();
   byId("note").textContent = clientFlags.note;
-  if (byId("transfer").textContent !== command) byId("transfer").textContent = command;
+  if (byId("transfer").textContent === command) return;
+  byId("transfer").textContent = command;
+  byId("copy").textContent = "Copy";
+}
+
+/** Marks all data on the page as old, and names the pages of the other nodes. */
+function showStale(): void {
+  const text = `the node at ${location.host} does not answer, so this page is out of date`;
+  const pages = (last?.report.samples ?? []).flatMap(({ id, address, status }) =>
+    status?.http && status.http !== location.host ? [`node ${id} (${address}) serves its page on ${status.http}`] : [],
+  );
+  const advice = ["start that node, or open the page of another one", ...pages].join("; ");
+  showFindings([{ severity: "error", text, advice }]);
+  const age = last === null ? "" : `The data below is from ${last.date.toLocaleTimeString()}. `;
+  showSummary(`${age}Trying again ...`);
+  document.title = "Out of date · kvraft";
+  document.body.classList.add("stale");
+  for (const role of document.querySelectorAll(".role:not(.old)")) {
+    role.classList.add("old");
+    role.prepend("was ");
+  }
 }
 
 /** Updates the summary only if it has changed, because screen readers announce every update. */
@@ -188,9 +209,7 @@ async function poll(): Promise<void> {
     clientFlags = flags;
     show(report, performance.now());
   } catch {
-    const text = `the node at ${location.host} does not answer, so this page is out of date`;
-    showSummary("Trying again ...");
-    showFindings([{ severity: "error", text, advice: "start that node, or open the page of another one" }]);
+    showStale();
   }
   setTimeout(() => void poll(), REFRESH_MS);
 }
@@ -198,14 +217,14 @@ async function poll(): Promise<void> {
 async function copy(): Promise<void> {
   const command = byId("transfer");
   getSelection()?.selectAllChildren(command);
-  // The clipboard API needs a secure context such as localhost. Without one, the text is only selected.
-  await navigator.clipboard?.writeText(command.textContent ?? "").catch(() => {});
+  byId("copy").textContent = (await copyText(command.textContent)) ? "Copied" : "Selected; copy it yourself";
 }
 
 defineColors(document.documentElement);
 chosen.addEventListener("change", () => {
   history = [];
-  if (last !== null) show(last.report, performance.now());
+  // Old data stays as it is, or it would look fresh again.
+  if (last !== null && !document.body.classList.contains("stale")) show(last.report, performance.now());
 });
 byId("copy").addEventListener("click", () => void copy());
 void poll();

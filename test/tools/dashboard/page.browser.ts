@@ -26,3 +26,29 @@ test("the status page shows the nodes of a running cluster, and then that one is
   await expect.poll(() => colorsOf(".role")).toEqual([neutral, neutral, bad]);
   expect(errors).toEqual([]);
 });
+
+test("the status page confirms a copy, and marks its data as old while its node is frozen", async () => {
+  const chromium = await Chromium.start();
+  onTestFinished(() => chromium.stop());
+  const nodes = await TestNodes.start(3, { httpPort: 0 });
+  const [own, ...others] = nodes.all.map(({ httpAddress }) => `${httpAddress!.host}:${httpAddress!.port}`);
+  const { page } = await chromium.open("", "", { permissions: ["clipboard-write"] });
+  await page.goto(`http://${own}/`);
+  const roles = async (): Promise<string[]> => (await page.locator(".role").allInnerTexts()).toSorted();
+  await expect.poll(roles).toEqual(["follower", "follower", "leader"]);
+  // A change of the leader changes the command, and resets the button.
+  const copy = (): Promise<string | null> => page.click("#copy").then(() => page.textContent("#copy"));
+  await expect.poll(copy).toBe("Copied");
+
+  // A frozen node accepts requests, and never answers them.
+  await page.route("**/report", () => {});
+  await expect.poll(() => page.title()).toBe("Out of date · kvraft");
+  expect((await roles()).filter((role) => !role.startsWith("was "))).toEqual([]);
+  expect(await page.textContent("#summary")).toMatch(/^The data below is from \d/);
+  const findings = await page.textContent("#findings");
+  for (const other of others) expect(findings).toContain(`serves its page on ${other}`);
+
+  await page.unrouteAll();
+  await expect.poll(roles).toEqual(["follower", "follower", "leader"]);
+  expect(await page.locator(".stale").count()).toBe(0);
+});
