@@ -1,5 +1,12 @@
-import { Internal, InvalidArgumentError, sleepOn, type Clock, type TimerHandle } from "../runtime/index.js";
-import { EventHeap, type SimEvent } from "./heap.js";
+import {
+  Heap,
+  Internal,
+  InvalidArgumentError,
+  sleepOn,
+  type Clock,
+  type HeapElement,
+  type TimerHandle,
+} from "../runtime/index.js";
 
 /** Maximum chain of events at one instant. Each further event in the chain takes time, up to a millisecond. */
 const MAX_INSTANT_CHAIN = 1000;
@@ -9,9 +16,20 @@ const MAX_INSTANT_CHAIN = 1000;
  */
 export const VIRTUAL_GLOBALS_RAMP = 400_000;
 
+/** A scheduled event. `seq` numbers all events of a simulation in the order in which they were scheduled. */
+export interface SimEvent extends HeapElement {
+  readonly time: number;
+  readonly seq: number;
+  /** The length of the chain of zero-delay events that led to this one. */
+  readonly depth: number;
+  /** The callback, or null once the event has run or is cleared, so that a handle does not retain it. */
+  fn: (() => void) | null;
+}
+
 /** The virtual time of a simulation. It stands still while code runs, and jumps from event to event. */
 export class VirtualClock implements Clock {
-  readonly heap = new EventHeap();
+  /** The pending events, by time and then by `seq`. */
+  readonly #events = new Heap<SimEvent>((a, b) => a.seq < b.seq);
   #now = 0;
   #seq = 0;
   #depth = 0;
@@ -46,7 +64,7 @@ export class VirtualClock implements Clock {
     const event: SimEvent = { time, seq: this.#seq++, depth, fn, heapIndex: -1 };
     // A timer at Infinity never fires, and must not keep alive a simulation that waits for nothing else.
     if (!this.#stopped && time < Infinity) {
-      this.heap.push(event);
+      this.#events.set(event, time);
     } else {
       event.fn = null;
     }
@@ -55,7 +73,8 @@ export class VirtualClock implements Clock {
 
   clearTimeout(handle: TimerHandle): void {
     const event = handle as SimEvent;
-    if (event.fn !== null) this.heap.clear(event);
+    event.fn = null;
+    this.#events.delete(event);
   }
 
   sleep(ms: number, signal?: AbortSignal): Promise<void> {
@@ -67,6 +86,18 @@ export class VirtualClock implements Clock {
     this.setTimeout(fn, 0);
   }
 
+  /** The time of the next event, or undefined if none is pending. */
+  get nextTime(): number | undefined {
+    return this.#events.first?.time;
+  }
+
+  /** Removes the next event and returns it. The clock stays where it is. */
+  takeNext(): SimEvent | undefined {
+    const event = this.#events.first;
+    if (event !== undefined) this.#events.delete(event);
+    return event;
+  }
+
   /** Moves to the time of `event`. */
   advance(event: SimEvent): void {
     this.#now = event.time;
@@ -76,6 +107,6 @@ export class VirtualClock implements Clock {
   /** The simulation is over: no timer will ever fire. */
   stop(): void {
     this.#stopped = true;
-    this.heap.clearAll();
+    for (const event of this.#events.elements.toReversed()) this.#events.delete(event);
   }
 }

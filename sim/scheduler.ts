@@ -12,12 +12,11 @@
 import type { AsyncHook } from "node:async_hooks";
 
 import { AbortError, emitWarning, heldWarnings, KvraftError, realFunction } from "../runtime/index.js";
-import type { VirtualClock } from "./clock.js";
+import type { SimEvent, VirtualClock } from "./clock.js";
 import { SimulationDeadlock, SimulationTimeout, type SimulationGuardError } from "./errors.js";
 import { realWorkHook } from "./globals/real-io.js";
 import type { Scopes } from "./globals/scope.js";
 import { installGuard, uninstallGuard, type GuardedRun } from "./guard.js";
-import type { SimEvent } from "./heap.js";
 import type { Trace } from "./trace.js";
 
 /**
@@ -224,10 +223,11 @@ export class Scheduler implements GuardedRun {
       return this.#queueBatch(8 * this.#batchSize);
     }
     this.#options.checkStall?.(this.clock.now());
-    if (this.clock.heap.nextTime() >= this.#nextPauseMs) return this.#pause(pace as Pace);
+    const { nextTime } = this.clock;
+    if (nextTime !== undefined && nextTime >= this.#nextPauseMs) return this.#pause(pace as Pace);
 
     // Run the next event.
-    const event = this.clock.heap.pop();
+    const event = this.clock.takeNext();
     if (event === undefined) return this.#onNoTimerLeft();
     this.#hasWaitedForTimer = false;
     if (event.time <= limitMs) return this.#run(event);
