@@ -14,10 +14,6 @@ interface Benchmark {
 }
 
 const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
-  cluster: {
-    about: "throughput, latency, failover and restart of three nodes",
-    programs: [new URL("./cluster.js", import.meta.url)],
-  },
   etcd: {
     about: "the same loads on kvraft and on etcd, or on a release: --rival 0.13.0",
     programs: [new URL("./etcd.js", import.meta.url)],
@@ -34,7 +30,6 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "cost per operation at a usual size and at ten times that",
     programs: [new URL("./scale.js", import.meta.url)],
   },
-  coordination: { about: "locks, transactions and watches", programs: [new URL("./coordination.js", import.meta.url)] },
   stress: {
     about: "large states, slow links, memory and heavy clients",
     programs: [new URL("./stress.js", import.meta.url)],
@@ -80,10 +75,6 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "start-up time of a command and of the demo, and memory of an idle node",
     programs: [new URL("./start.js", import.meta.url)],
   },
-  idle: {
-    about: "the CPU time that idle clients cost the nodes",
-    programs: [new URL("./idle.js", import.meta.url)],
-  },
   connections: {
     about: "memory and CPU time of 10,000 idle connections to one node, beside etcd",
     programs: [new URL("./connections.js", import.meta.url)],
@@ -93,31 +84,9 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./engines.js", import.meta.url)],
   },
   groups: { about: "many Paxos groups in one node", programs: [new URL("./groups.js", import.meta.url)] },
-  labs: {
-    about: "the CPU time in which an ordinary solution passes a lab: 3A, or the parts that are named",
-    programs: [new URL("./labs.js", import.meta.url)],
-  },
   testing: {
     about: "CPU time and memory of simulateStore over many seeds: 300, or the number that is given",
     programs: [new URL("./testing.js", import.meta.url)],
-    nodeOptions: ["--expose-gc"],
-  },
-  services: {
-    about: "the same for cluster.run, with four boots of an Express service in each seed",
-    programs: [new URL("./services.js", import.meta.url)],
-    nodeOptions: ["--expose-gc"],
-  },
-  parts: {
-    about: "micro-benchmarks of the core, store, checker, simulator, log and transport",
-    programs: [
-      new URL("./core.js", import.meta.url),
-      new URL("./store.js", import.meta.url),
-      new URL("./checker.js", import.meta.url),
-      new URL("./world.js", import.meta.url),
-      new URL("./simulated.js", import.meta.url),
-      new URL("./storage.js", import.meta.url),
-      new URL("./transport.js", import.meta.url),
-    ],
     nodeOptions: ["--expose-gc"],
   },
 };

@@ -1,63 +1,15 @@
-// Measures how long writes stop when the leader fails: for kvraft alone, and beside etcd.
+// Measures how long writes stop when the leader fails, beside etcd.
 
 import { constants } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import type { Clerk } from "../../kvraft/index.js";
 import type { KvClient } from "../../server/index.js";
 import { compileLoad, EtcdCluster, type Gap } from "./etcd/cluster.js";
 import { grouped, percentile } from "./figures.js";
-import { isLeader, type Nodes } from "./nodes.js";
+import { isLeader } from "./nodes.js";
 import type { Package } from "./package.js";
 
-export interface Failover {
-  readonly kills: number;
-  /** The time from the SIGKILL until the first write that began after it succeeds. */
-  readonly minMs: number;
-  readonly medianMs: number;
-  readonly maxMs: number;
-  readonly allMs: readonly number[];
-}
-
 const LIMIT_MS = 30_000;
-
-/**
- * Kills the leader repeatedly, and times the next write each time. The killed node is restarted once that write has
- * succeeded.
- */
-export async function measureFailover(nodes: Nodes, kills: number): Promise<Failover> {
-  const times: number[] = [];
-  await nodes.startAll();
-  await using client = nodes.connect();
-  const { clerk } = client;
-  for (let i = 0; i < kills; i++) {
-    // Kill the leader only when all nodes are running and have caught up.
-    await clerk.put("key", "before", { timeoutMs: LIMIT_MS });
-    await nodes.until(client, (status) => isLeader(status) && haveAll(status.groups["kv"]!));
-    const { id } = await nodes.until(client, isLeader);
-    const ended = nodes.kill(id);
-    times.push(await timeOfWrite(clerk));
-    await ended;
-    await nodes.start(id);
-  }
-  const [minMs, medianMs, maxMs] = [0, 0.5, 1].map((part) => percentile(times, part)) as [number, number, number];
-  return { kills, minMs, medianMs, maxMs, allMs: times };
-}
-
-async function timeOfWrite(clerk: Clerk): Promise<number> {
-  const begun = performance.now();
-  await clerk.put("key", "after", { timeoutMs: LIMIT_MS });
-  return performance.now() - begun;
-}
-
-interface Group {
-  readonly lastIndex: number;
-  readonly followers: readonly { readonly matchIndex: number }[];
-}
-
-function haveAll({ lastIndex, followers }: Group): boolean {
-  return followers.every(({ matchIndex }) => matchIndex === lastIndex);
-}
 
 const FAULTS = { killed: constants.signals.SIGKILL, frozen: constants.signals.SIGSTOP };
 /** The pause before each failover. A restarted node has three such pauses to catch up, as the clusters take turns. */

@@ -1,4 +1,4 @@
-// The measurement that the benchmarks `testing` and `services` share: the cost of one simulated test run (one seed).
+// The measurement of the benchmark `testing`: the cost of one simulated test run (one seed).
 
 import { simulateStore, type SimulatedCluster } from "kvraft/testing";
 import { ownCpuMicros } from "./figures.js";
