@@ -1,6 +1,8 @@
 // `kvraft status --watch`, which polls the nodes every second, and shows their state with sparklines of the throughput,
 // latency and replication lag.
 
+import { setTimeout as sleep } from "node:timers/promises";
+
 import { Help } from "commander";
 
 import { visible, visibleLine } from "../../../runtime/index.js";
@@ -53,7 +55,7 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<re
   let atMs = performance.now();
   try {
     while (!stop.signal.aborted) {
-      await pause(REFRESH_MS, stop.signal);
+      await sleep(REFRESH_MS, undefined, { signal: stop.signal }).catch(() => {});
       if (stop.signal.aborted) break;
       const next = withoutFormerMembers(await client.status({ timeoutMs: Math.min(timeoutMs, REFRESH_MS) }));
       checkReleases(next);
@@ -187,14 +189,4 @@ class Screen {
     process.stdout.off("resize", this.#redraw);
     this.#out("\u001B[?25h\u001B[?1049l");
   }
-}
-
-function pause(forMs: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = setTimeout(resolve, forMs);
-    signal.addEventListener("abort", () => {
-      clearTimeout(timer);
-      resolve();
-    });
-  });
 }
