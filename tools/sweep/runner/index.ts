@@ -11,7 +11,8 @@ export {
   type SweepMode,
 } from "./judge.js";
 export { STUCK } from "./pool.js";
-export { shrinkPlan, type Shrunk } from "./shrink.js";
+export { shrinkPlan } from "./shrink.js";
+export type { Shrunk } from "./shrinker.js";
 export { shrinkFleet } from "./shrink-fleet.js";
 export { sweep } from "./sweep.js";
 export { Tally } from "./tally.js";

@@ -1,19 +1,10 @@
 // Minimizes a failing fleet plan by delta debugging.
 
-import { ddmin } from "../../../sim/internal.js";
 import type { FleetPlan } from "../fleet/index.js";
 import { withoutDns, withoutHeaps, type Outcome } from "../index.js";
-import type { Shrunk } from "./shrink.js";
+import { Shrinker, type ShrinkerOptions, type Shrunk } from "./shrinker.js";
 
-/** Removing a part changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
 const SEEDS = 2;
-
-export interface ShrinkFleetOptions {
-  /** Ends the shrinking after the run in progress. */
-  readonly signal?: AbortSignal;
-  /** Called with each smaller plan that still fails. */
-  readonly onSmaller?: (plan: FleetPlan, runs: number) => void;
-}
 
 /**
  * Removes steps, faults and stores from a failing plan, as long as it violates the same invariant.
@@ -22,48 +13,29 @@ export interface ShrinkFleetOptions {
 export async function shrinkFleet(
   before: FleetPlan,
   run: (plan: FleetPlan) => Promise<Outcome>,
-  { signal, onSmaller }: ShrinkFleetOptions = {},
+  options: Pick<ShrinkerOptions<FleetPlan>, "signal" | "onSmaller"> = {},
 ): Promise<Shrunk<FleetPlan> | null> {
-  let plan = before;
-  let outcome = await run(plan);
-  let runs = 1;
-  const rule = outcome.violation?.rule;
-  if (rule === undefined) return null;
-  const isOver = (): boolean => signal?.aborted === true;
-  const adopt = async (smaller: FleetPlan): Promise<boolean> => {
-    for (let i = 0; i < SEEDS && !isOver(); i++) {
-      const candidate = { ...smaller, seed: smaller.seed + i };
-      const result = await run(candidate);
-      runs++;
-      if (result.violation?.rule !== rule) continue;
-      plan = candidate;
-      outcome = result;
-      onSmaller?.(plan, runs);
-      return true;
-    }
-    return false;
-  };
-  const reduce = <T>(parts: readonly T[], build: (parts: readonly T[]) => FleetPlan): Promise<void> =>
-    ddmin(parts, (left) => adopt(build(left)), isOver);
-  for (let last: FleetPlan | null = null; last !== plan;) {
-    last = plan;
-    const direct = withoutDns(plan);
-    if (direct !== null) await adopt(direct);
-    await reduce(plan.steps, (steps) => ({ ...plan, steps }));
-    await reduce(
-      plan.steps.flatMap(({ faults }) => faults),
-      (kept) => ({
-        ...plan,
-        steps: plan.steps.map((step) => ({ ...step, faults: step.faults.filter((fault) => kept.includes(fault)) })),
-      }),
-    );
-    const unlimited = withoutHeaps(plan);
-    if (unlimited !== null) await adopt(unlimited);
-    await reduce(plan.stores, (stores) => ({ ...plan, stores }));
-    const { clocks, ...withoutClocks } = plan;
-    if (clocks !== undefined && !(await adopt(withoutClocks))) {
-      await reduce(clocks.faults, (faults) => ({ ...plan, clocks: { ...clocks, faults } }));
+  const outcome = await run(before);
+  if (outcome.violation === null) return null;
+
+  const shrinker = new Shrinker(before, outcome, { ...options, run, seeds: SEEDS, maxRuns: Infinity });
+  for (let last: FleetPlan | null = null; last !== shrinker.plan;) {
+    last = shrinker.plan;
+    await shrinker.tryPlan(withoutDns(shrinker.plan));
+    await shrinker.reduce(shrinker.plan.steps, (steps) => ({ ...shrinker.plan, steps }));
+    const stepFaults = shrinker.plan.steps.flatMap(({ faults }) => faults);
+    await shrinker.reduce(stepFaults, (kept) => withStepFaults(shrinker.plan, kept));
+    await shrinker.tryPlan(withoutHeaps(shrinker.plan));
+    await shrinker.reduce(shrinker.plan.stores, (stores) => ({ ...shrinker.plan, stores }));
+    const { clocks, ...withoutClocks } = shrinker.plan;
+    if (clocks !== undefined && !(await shrinker.tryPlan(withoutClocks))) {
+      await shrinker.reduce(clocks.faults, (faults) => ({ ...shrinker.plan, clocks: { ...clocks, faults } }));
     }
   }
-  return { plan, outcome, runs, isDone: !isOver() };
+  return shrinker.result;
+}
+
+function withStepFaults(plan: FleetPlan, kept: FleetPlan["steps"][number]["faults"]): FleetPlan {
+  const steps = plan.steps.map((step) => ({ ...step, faults: step.faults.filter((fault) => kept.includes(fault)) }));
+  return { ...plan, steps };
 }

@@ -1,39 +1,14 @@
 // Minimizes a failing plan, so that a person can read the failure.
 
-import { ddmin } from "../../../sim/internal.js";
-import {
-  runPlan,
-  withoutDns,
-  withoutHeaps,
-  withoutProxies,
-  type MemberChange,
-  type Outcome,
-  type Plan,
-} from "../index.js";
+import { runPlan, withoutDns, withoutHeaps, withoutProxies, type MemberChange, type Plan } from "../index.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
+import { Shrinker, type ShrinkerOptions, type Shrunk } from "./shrinker.js";
 
-export interface ShrinkOptions {
-  /** Maximum number of runs. Default: 3000. */
-  readonly maxRuns?: number;
-  readonly signal?: AbortSignal;
-  /** Called with each smaller plan that still fails. */
-  readonly onSmaller?: (plan: Plan, runs: number) => void;
-  /** How a plan is run. Default `runPlan`. */
-  readonly run?: (plan: Plan) => Promise<Outcome>;
-}
-
-export interface Shrunk<P = Plan> {
-  readonly plan: P;
-  readonly outcome: Outcome;
-  readonly runs: number;
-  /** False if `maxRuns` or `signal` ended the shrinking, so that the plan may not be minimal. */
-  readonly isDone: boolean;
-}
+/** By default, `run` is `runPlan`, and `maxRuns` is 3000. */
+export type ShrinkOptions = Partial<Omit<ShrinkerOptions<Plan>, "seeds">>;
 
 const DEFAULT_MAX_RUNS = 3000;
-
-/** Removing an element changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
 const SEEDS = 3;
 
 /**
@@ -47,78 +22,32 @@ export async function shrinkPlan(plan: Plan, options: ShrinkOptions = {}): Promi
   const run = options.run ?? ((smaller) => runPlan(smaller, { program }));
   const outcome = await run(plan);
   if (outcome.violation === null) return null;
-  return await new Shrinker(plan, outcome, run, options).shrink();
+
+  const maxRuns = options.maxRuns ?? DEFAULT_MAX_RUNS;
+  const shrinker = new Shrinker(plan, outcome, { ...options, run, seeds: SEEDS, maxRuns });
+  for (let before = -1; before !== sizeOf(shrinker.plan) && !shrinker.isOver;) {
+    before = sizeOf(shrinker.plan);
+    await shorten(shrinker);
+    await shrinker.reduce(shrinker.plan.faults, (faults) => ({ ...shrinker.plan, faults }));
+    await shrinker.reduce(changesOf(shrinker.plan), (changes) => withChanges(shrinker.plan, changes));
+    await shrinker.reduce(operationsOf(shrinker.plan), (operations) => withOperations(shrinker.plan, operations));
+    for (const list of SCALE_LISTS) {
+      const found = list(shrinker.plan);
+      if (found !== undefined) await shrinker.reduce(found.items, (items) => found.with(shrinker.plan, items));
+    }
+    // Each reduction is repeated until it no longer applies, or the failure disappears.
+    for (const smaller of SMALLER_LOADS) while (await shrinker.tryPlan(smaller(shrinker.plan)));
+    for (const plainer of PLAINER) await shrinker.tryPlan(plainer(shrinker.plan));
+  }
+  return shrinker.result;
 }
 
-class Shrinker {
-  #plan: Plan;
-  #outcome: Outcome;
-  #runs = 1;
-  readonly #rule: string;
-  readonly #run: (plan: Plan) => Promise<Outcome>;
-  readonly #options: ShrinkOptions;
-
-  constructor(plan: Plan, outcome: Outcome, run: (plan: Plan) => Promise<Outcome>, options: ShrinkOptions) {
-    this.#plan = plan;
-    this.#outcome = outcome;
-    this.#rule = outcome.violation?.rule as string;
-    this.#run = run;
-    this.#options = options;
-  }
-
-  async shrink(): Promise<Shrunk> {
-    for (let before = -1; before !== sizeOf(this.#plan) && !this.#isOver;) {
-      before = sizeOf(this.#plan);
-      await this.#shorten();
-      await this.#reduce(this.#plan.faults, (faults) => ({ ...this.#plan, faults }));
-      await this.#reduce(changesOf(this.#plan), (changes) => withChanges(this.#plan, changes));
-      await this.#reduce(operationsOf(this.#plan), (operations) => withOperations(this.#plan, operations));
-      for (const list of SCALE_LISTS) {
-        const found = list(this.#plan);
-        if (found !== undefined) await this.#reduce(found.items, (items) => found.with(this.#plan, items));
-      }
-      // Each reduction is repeated until it no longer applies, or the failure disappears.
-      for (const smaller of SMALLER_LOADS) while (await this.#try(smaller(this.#plan)));
-      for (const plainer of PLAINER) await this.#try(plainer(this.#plan));
-    }
-    return { plan: this.#plan, outcome: this.#outcome, runs: this.#runs, isDone: !this.#isOver };
-  }
-
-  get #isOver(): boolean {
-    return this.#runs >= (this.#options.maxRuns ?? DEFAULT_MAX_RUNS) || this.#options.signal?.aborted === true;
-  }
-
-  /** Faults and operations that come after the violation have no part in it. */
-  async #shorten(): Promise<void> {
-    const { atMs } = this.#outcome.violation as { atMs: number };
-    const faults = this.#plan.faults.filter((fault) => fault.atMs <= atMs);
-    if (faults.length < this.#plan.faults.length) await this.#try({ ...this.#plan, faults });
-    if (atMs < this.#plan.chaosMs) await this.#try({ ...this.#plan, chaosMs: Math.max(1, Math.ceil(atMs)) });
-  }
-
-  #reduce<T>(parts: readonly T[], build: (parts: readonly T[]) => Plan): Promise<void> {
-    return ddmin(
-      parts,
-      (left) => this.#try(build(left)),
-      () => this.#isOver,
-    );
-  }
-
-  /** Adopts the plan if it violates the same invariant, with its own seed or another one. */
-  async #try(candidate: Plan | null): Promise<boolean> {
-    if (candidate === null) return false;
-    for (let i = 0; i < SEEDS && !this.#isOver; i++) {
-      const plan = { ...candidate, seed: candidate.seed + i };
-      this.#runs++;
-      const outcome = await this.#run(plan);
-      if (outcome.violation?.rule !== this.#rule) continue;
-      this.#plan = plan;
-      this.#outcome = outcome;
-      this.#options.onSmaller?.(plan, this.#runs);
-      return true;
-    }
-    return false;
-  }
+/** Faults and operations that come after the violation have no part in it. */
+async function shorten(shrinker: Shrinker<Plan>): Promise<void> {
+  const { atMs } = shrinker.outcome.violation as { atMs: number };
+  const faults = shrinker.plan.faults.filter((fault) => fault.atMs <= atMs);
+  if (faults.length < shrinker.plan.faults.length) await shrinker.tryPlan({ ...shrinker.plan, faults });
+  if (atMs < shrinker.plan.chaosMs) await shrinker.tryPlan({ ...shrinker.plan, chaosMs: Math.max(1, Math.ceil(atMs)) });
 }
 
 type Place = readonly [client: number, operation: number];
