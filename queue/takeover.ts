@@ -36,7 +36,9 @@ export async function takeOver(context: QueueContext, worker: string, call: Call
     await mover.requeue(task, task.lane, { attempt: state.attempt + 1, losses });
   };
 
-  const lost = new Set(claims.flatMap(({ tasks }) => [...tasks]));
-  await Promise.all((await readTasks(context, [...lost], call)).map(moveLost));
+  // A task that ran alone is in an ordinary claim too.
+  const ordinary = claims.filter(({ tasks }) => tasks !== alone);
+  const lost = await Promise.all(ordinary.map(({ tasks }) => readTasks(context, [...tasks], call)));
+  await Promise.all(lost.flat().map(moveLost));
   await kv.deleteRange(prefix, call);
 }
