@@ -2,8 +2,8 @@
 // A call waits twice. First the core confirms that this server still leads, and names its commit index, the "read
 // index". Then the service must apply the log up to that index. After that, the caller may read the state.
 //
-// `Rsm.read` (service/server/rsm.ts) calls it through driver.ts, and the core's part is in core/reads.ts and
-// core/leader-reads.ts.
+// service/server/queries.ts waits for the call, through `Rsm.read` and the driver. The core's part is in core/reads.ts
+// and core/leader-reads.ts.
 
 import type { Clock } from "../runtime/index.js";
 import type { ApplyChannel } from "./apply-channel.js";

@@ -67,7 +67,7 @@ describe("the tour", () => {
   });
 
   test("passes the parts of the README's diagram, each of which lies in the folder of its row", () => {
-    const [, diagram, intro] = /```text\n([^`]+)```([^#]+)/.exec(readText("README.md"));
+    const [, diagram, intro] = /```text\n([^`]+)```([^]+?)\n#/.exec(readText("README.md"));
     const parts = [...intro.matchAll(/\[([^\]]+)\]\(((?!examples|docs)(\w+\/)[^)]+)\)/g)];
     expect(parts.map(([, name]) => name)).toEqual(expect.arrayContaining(["retry loop", "driver", "dedup"]));
     for (const [, name, file, folder] of parts) {
