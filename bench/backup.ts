@@ -5,38 +5,25 @@
 import { execFile } from "node:child_process";
 import { statSync } from "node:fs";
 import { join } from "node:path";
-import { parseArgs, promisify } from "node:util";
+import { promisify } from "node:util";
 
 import { readParts } from "../server/backup/format.js";
 import type { KvClient } from "../server/index.js";
 import { freePorts } from "../tools/launcher/index.js";
 import { beginBenchmark } from "./lib/command.js";
 import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./lib/goals.js";
-import { isLeader, Nodes, serving } from "./lib/nodes.js";
-import { PROGRAM } from "./lib/package.js";
+import { isLeader, PROBE, serving, startNodes, type ArgumentsOf, type Nodes } from "./lib/nodes.js";
 import { residentOf, takePeakOf } from "./lib/resident.js";
 import { describeLoad } from "./lib/sides.js";
 import { fillState, runSteadyLoad } from "./lib/stress/steady-load.js";
 
-const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;
 const PUTS_PER_SECOND = 200;
 const MAX_GROWTH_BYTES = 200 * MB;
 
-const HELP = `npm run bench -- backup [options]
-
-  --megabytes 1000    the size of the store
-  --format kvraft     or etcd, which also measures etcdctl snapshot save and needs that program
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    megabytes: { type: "string", default: "1000" },
-    format: { type: "string", default: "kvraft" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  megabytes: ["1000", "the size of the store"],
+  format: ["kvraft", "or etcd, which also measures etcdctl snapshot save and needs that program"],
 });
 
 /** Takes a backup, and resolves to its size. */
@@ -70,12 +57,11 @@ async function measureAll(): Promise<Finding[]> {
   const bytes = Number(options.megabytes) * MB;
   const flags = ["--max-old-space-size=4096", "--import", PROBE];
   const etcdPorts = await freePorts(3);
-  const argumentsOf: Parameters<typeof Nodes.prepare>[3] = (id, all) => {
+  const argumentsOf: ArgumentsOf = (id, all) => {
     const etcd = options.format === "etcd" && { etcdPort: etcdPorts[id - 1] as number };
     return serving({ maxStateBytes: 2 * bytes, ...etcd })(id, all);
   };
-  await using nodes = await Nodes.prepare(PROGRAM, options.dir, 3, argumentsOf, flags);
-  await nodes.startAll();
+  await using nodes = await startNodes(options.dir, argumentsOf, flags);
   await using client = nodes.connect();
   const plan = { keys: Math.ceil(bytes / VALUE_BYTES), valueBytes: VALUE_BYTES, putsPerSecond: PUTS_PER_SECOND };
   await fillState([client.clerk], plan);
@@ -139,7 +125,6 @@ async function measure(
   ];
 }
 
-beginBenchmark(options, HELP);
 const findings = await measureAll();
 console.log(describeLoad());
 console.log(findingsTable(findings));

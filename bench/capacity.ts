@@ -1,9 +1,7 @@
 /**
  * Fills nodes with gigabytes of values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help.
  */
-import { mkdirSync } from "node:fs";
 import { loadavg } from "node:os";
-import { parseArgs } from "node:util";
 
 import { etcd } from "./lib/capacity/etcd.js";
 import { servedKvraft } from "./lib/capacity/kvraft.js";
@@ -11,7 +9,7 @@ import { measureNode, type Capacity } from "./lib/capacity/one-node.js";
 import { callersOf, putEach, type Data } from "./lib/capacity/puts.js";
 import type { System } from "./lib/capacity/system.js";
 import { MAX_PEAK, measureCluster } from "./lib/capacity/three-nodes.js";
-import { beginBenchmark } from "./lib/command.js";
+import { beginBenchmark, chosen, refuse } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, markdownTable } from "./lib/figures.js";
 import { finding, findingsTable, type Finding } from "./lib/goals.js";
@@ -25,31 +23,15 @@ const MAX_COST = 1.5;
 const MAX_PAUSE_MS = 150;
 const PARTS = ["kvraft", "etcd", "cluster"];
 
-const HELP = `npm run bench -- capacity [options]
-
-  --parts ${PARTS.join()}   one node of kvraft; one of etcd, which needs ${PACKAGES};
-                                three nodes that restart, and a fourth that joins
-  --gigabytes 0.8,8             the sizes of the single node; it needs twice the largest in memory, and six times on disk
-  --cluster-gigabytes 2         the size of each node of the cluster
-  --overwrite 0.1               the fraction of its keys that the full node writes again; from 1 on, that includes a snapshot
-  --value-bytes 4096            the size of each value
-  --values bytes                or text
-  --dir build/bench             where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    parts: { type: "string", default: PARTS.join() },
-    gigabytes: { type: "string", default: "0.8,8" },
-    "cluster-gigabytes": { type: "string", default: "2" },
-    overwrite: { type: "string", default: "0.1" },
-    "value-bytes": { type: "string", default: "4096" },
-    values: { type: "string", default: "bytes" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  parts: [PARTS.join(), `one node of kvraft; one of etcd, which needs ${PACKAGES}; three that restart, and a fourth`],
+  gigabytes: ["0.8,8", "the sizes of the single node; it needs twice the largest in memory, and six times on disk"],
+  "cluster-gigabytes": ["2", "the size of each node of the cluster"],
+  overwrite: ["0.1", "the fraction of its keys that the full node writes again; from 1 on, that includes a snapshot"],
+  "value-bytes": ["4096", "the size of each value"],
+  values: ["bytes", "or text"],
 });
-const parts = options.parts.split(",");
+const parts = chosen("parts", options.parts, PARTS);
 const sizes = options.gigabytes.split(",").map(Number);
 const kind = options.values as Data["kind"];
 const valueBytes = Number(options["value-bytes"]);
@@ -100,7 +82,6 @@ function systemOf(name: string, data: Data): Promise<System<number>> {
 }
 
 async function main(): Promise<void> {
-  mkdirSync(options.dir, { recursive: true });
   const describeHost = watchHost();
   const runs: Run[] = [];
   for (const name of parts.filter((part) => part !== "cluster")) {
@@ -124,22 +105,8 @@ async function main(): Promise<void> {
   console.log(`${describeHost()}; load ${(loadavg()[0] as number).toFixed(1)}`);
 }
 
-async function problemWithOptions(): Promise<string | null> {
-  if (!parts.every((part) => PARTS.includes(part))) return `--parts takes ${PARTS.join(", ")}, not "${options.parts}"`;
-  if (
-    ![...sizes, valueBytes, Number(options["cluster-gigabytes"]), Number(options.overwrite)].every((size) => size > 0)
-  ) {
-    return "the sizes and --overwrite must be numbers above 0";
-  }
-  if (kind !== "bytes" && kind !== "text") return `--values takes bytes or text, not "${options.values}"`;
-  return parts.includes("etcd") && !(await hasEtcd()) ? `install ${PACKAGES}, or leave etcd out of --parts` : null;
-}
-
-beginBenchmark(options, HELP);
-const problem = await problemWithOptions();
-if (problem === null) {
-  await main();
-} else {
-  console.error(problem);
-  process.exitCode = 2;
-}
+const numbers = [...sizes, valueBytes, Number(options["cluster-gigabytes"]), Number(options.overwrite)];
+if (!numbers.every((number) => number > 0)) refuse("the sizes and --overwrite must be numbers above 0");
+if (kind !== "bytes" && kind !== "text") refuse(`--values takes bytes or text, not "${options.values}"`);
+if (parts.includes("etcd") && !(await hasEtcd())) refuse(`install ${PACKAGES}, or leave etcd out of --parts`);
+await main();

@@ -4,16 +4,15 @@
  */
 import { spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 
 import { freePorts, LOOPBACK, until } from "../tools/launcher/index.js";
 import { silentLogger } from "../transport/index.js";
-import { beginBenchmark } from "./lib/command.js";
+import { beginBenchmark, chosen } from "./lib/command.js";
 import { startEtcd } from "./lib/etcd/cluster.js";
 import { GrpcClient } from "./lib/etcd/grpc-client.js";
 import { grouped, markdownTable, percentile } from "./lib/figures.js";
 import { cpuMsOf, Nodes, serving } from "./lib/nodes.js";
-import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package.js";
+import { INSTALLED, loadPackage, loadRival } from "./lib/package.js";
 import { residentOf } from "./lib/resident.js";
 
 const SIDES = ["native", "port", "etcd"];
@@ -22,26 +21,12 @@ const WRITERS = 4;
 const PUTS_PER_WRITER = 100;
 const START_MS = 30_000;
 
-const HELP = `npm run bench -- connections [options]
-
-  --sides ${SIDES.join()}   kvraft's own clients; gRPC connections to its etcd port; the same to etcd, from the PATH
-  --clients 10000     each has its own connection, and has made one put; ulimit -n must be a fifth higher
-  --client-release    takes the native clients from a release (${RIVAL_VERSIONS})
-  --settle 20         seconds in which the connections become idle
-  --seconds 60        the length of the measurement of CPU time
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    sides: { type: "string", default: SIDES.join() },
-    clients: { type: "string", default: "10000" },
-    "client-release": { type: "string" },
-    settle: { type: "string", default: "20" },
-    seconds: { type: "string", default: "60" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  sides: [SIDES.join(), "kvraft's own clients; gRPC connections to its etcd port; the same to etcd, from the PATH"],
+  clients: ["10000", "each has its own connection, and has made one put; ulimit -n must be a fifth higher"],
+  "client-release": [undefined, "takes the native clients from a release, from 0.13.0 on"],
+  settle: ["20", "seconds in which the connections become idle"],
+  seconds: ["60", "the length of the measurement of CPU time"],
 });
 
 interface Client {
@@ -136,10 +121,7 @@ async function rowOf(side: string): Promise<string[]> {
   return ["kvraft, native port", ...(await measure(pid, openNative))];
 }
 
-beginBenchmark(options, HELP);
-const sides = options.sides.split(",");
-const unknown = sides.find((side) => !SIDES.includes(side));
-if (unknown !== undefined) throw new Error(`--sides ${unknown} is unknown; choose from ${SIDES.join(", ")}`);
+const sides = chosen("sides", options.sides, SIDES);
 if (sides.includes("etcd") && spawnSync("etcd", ["--version"]).status !== 0) {
   throw new Error("etcd is not on the PATH; install it with .ci/install-judges, or pass --sides native,port");
 }

@@ -1,12 +1,13 @@
 /** Measures `openStore` beside the stores that a Node program would embed instead. All sync each write. See --help. */
-import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
 
 import type * as Server from "../server/index.js";
 import { buildRelease, RELEASES } from "../tools/launcher/index.js";
+import { hasRedis } from "./lib/capacity/redis.js";
+import { beginBenchmark, refuse, temporaryFolder } from "./lib/command.js";
 import {
   install,
   IOREDIS,
@@ -21,7 +22,7 @@ import {
 } from "./lib/embedded/embedded.js";
 import { compareAdapters, compareWorkloads } from "./lib/embedded/embedded-mixes.js";
 import { compareSales } from "./lib/embedded/embedded-sale.js";
-import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
+import { grouped, markdownTable, median, timed } from "./lib/figures.js";
 import { INSTALLED } from "./lib/package.js";
 import { compareShared } from "./lib/embedded/shared.js";
 import { isWorkload, mixesOf } from "./lib/ycsb.js";
@@ -32,42 +33,24 @@ const WARM_UP_MS = 700;
 const TURN_MS = 300;
 const BATCH = 256;
 
-const HELP = `npm run bench -- embedded [options]
+const NOTES = "It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder on first use.";
+const OPTIONS = {
+  stores: [STORES, "the ratios compare the first with the second; release is kvraft's latest release"],
+  rival: [undefined, "compare kvraft with the release of this version instead"],
+  mixes: [undefined, "measure YCSB's workloads: any of A to F, A-uniform and A-one-key, or ycsb for all eight"],
+  adapters: [false, "measure each adapter with one popular key and with spread keys"],
+  count: [false, "measure countKeys beside a keys-only scan"],
+  sale: [false, "measure 64 buyers of one item, with increments, gets or neither, beside SQLite or --rival"],
+  callers: ["64", "with --mixes or --adapters, the operations in flight"],
+  seconds: ["0.5", "with --mixes, --adapters or --sale, the length of a turn"],
+  shared: [false, "measure a store that several processes share; it needs redis-server"],
+  "guest-only": [false, "with --shared, measure only the gets of a process that is not the owner"],
+  rounds: ["7", "turns of each store for each load; the table has the medians"],
+} as const;
 
-It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder on first use.
-
-  --stores ${STORES}   the ratios compare the first with the second; "release" is kvraft's latest release
-  --rival VERSION               compare kvraft with that release instead
-  --mixes ycsb                  measure YCSB's workloads: any of A to F, A-uniform and A-one-key, or ycsb for all eight
-  --adapters                    measure each adapter with one popular key and with spread keys
-  --count                       measure countKeys beside a keys-only scan
-  --sale                        measure 64 buyers of one item, with increments, gets or neither, beside SQLite or --rival
-  --callers 64                  with --mixes or --adapters, the operations in flight
-  --seconds 0.5                 with --mixes, --adapters or --sale, the length of a turn
-  --shared                      measure a store that several processes share; it needs redis-server
-  --guest-only                  with --shared, measure only the gets of a process that is not the owner
-  --rounds 7                    turns of each store for each load; the table has the medians
-  --dir build/bench             where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    stores: { type: "string", default: STORES },
-    rival: { type: "string" },
-    mixes: { type: "string" },
-    adapters: { type: "boolean", default: false },
-    count: { type: "boolean", default: false },
-    sale: { type: "boolean", default: false },
-    callers: { type: "string", default: "64" },
-    seconds: { type: "string", default: "0.5" },
-    shared: { type: "boolean", default: false },
-    "guest-only": { type: "boolean", default: false },
-    rounds: { type: "string", default: "7" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
+const options = beginBenchmark(OPTIONS, NOTES);
 const names = (options.rival === undefined ? options.stores : "kvraft,release").split(",") as (keyof typeof OPEN)[];
+const folder = temporaryFolder(options.dir);
 const rounds = Number(options.rounds);
 const mixedTurns = { callers: Number(options.callers), rounds, ms: Number(options.seconds) * 1000 };
 
@@ -106,14 +89,10 @@ async function measureRound(measure: Measure): Promise<number[]> {
 
 /** Returns a row with the stores' medians over the rounds, and the median and range of the first two stores' ratio. */
 function rowOf(title: string, figures: readonly (readonly number[])[]): string[] {
-  const medianOf = (store: number): number =>
-    percentile(
-      figures.map((round) => round[store] as number),
-      0.5,
-    );
+  const medianOf = (store: number): number => median(figures.map((round) => round[store] as number));
   const ratios = figures.map(([first = NaN, second = NaN]) => first / second);
   const range = ratios.length > 1 ? ` (${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)})` : "";
-  return [title, ...names.map((_, store) => grouped(medianOf(store))), percentile(ratios, 0.5).toFixed(2) + range];
+  return [title, ...names.map((_, store) => grouped(medianOf(store))), median(ratios).toFixed(2) + range];
 }
 
 async function compare(title: string, measure: Measure, turns = rounds): Promise<string[]> {
@@ -166,7 +145,7 @@ async function percentBesideWriter(store: Embedded): Promise<number> {
   return (100 * beside) / alone;
 }
 
-async function measureWorkloads(folder: string, mixes: readonly string[]): Promise<void> {
+async function measureWorkloads(mixes: readonly string[]): Promise<void> {
   if (!mixes.every(isWorkload)) throw new Error(`--mixes ${options.mixes} has an unknown workload; see --help`);
   const stores: Embedded[] = [];
   for (const name of names) {
@@ -180,14 +159,14 @@ async function measureWorkloads(folder: string, mixes: readonly string[]): Promi
   for (const store of stores) await store.close();
 }
 
-async function measureAdapters(folder: string): Promise<void> {
+async function measureAdapters(): Promise<void> {
   for (const name of names.filter((one) => one === "kvraft" || one === "release")) {
     const rows = await compareAdapters(await packageOf(name), join(folder, name), mixedTurns);
     console.log(`${markdownTable(rows)}\n\n${name}: medians of ${rounds} turns\n`);
   }
 }
 
-async function measureSales(folder: string): Promise<void> {
+async function measureSales(): Promise<void> {
   const release = names.includes("release") ? await packageOf("release") : undefined;
   console.log(markdownTable(await compareSales(folder, rounds, mixedTurns.ms, release)));
 }
@@ -197,7 +176,7 @@ async function measureCount(dataDir: string): Promise<void> {
   const kv = await openStore({ dataDir });
   await putAll(kv, keys);
   const medianMs = async (clerk: Pick<Server.Clerk, "scan">): Promise<number> =>
-    percentile(await timed(rounds, () => countKeys(clerk, "session/")), 0.5);
+    median(await timed(rounds, () => countKeys(clerk, "session/")));
   // `countKeys` falls back to scanning if its clerk has only `scan`.
   const scanMs = await medianMs({ scan: (prefix, range) => kv.scan(prefix, range) });
   const countMs = await medianMs(kv);
@@ -206,7 +185,7 @@ async function measureCount(dataDir: string): Promise<void> {
   await kv.close();
 }
 
-async function main(folder: string): Promise<void> {
+async function main(): Promise<void> {
   const paths = await Promise.all(names.map(packageOf));
   const dirOf = (store: number): string => join(folder, names[store] as string);
   const stores: Embedded[] = [];
@@ -239,28 +218,17 @@ async function main(folder: string): Promise<void> {
   console.log(markdownTable(rows));
 }
 
-if (options.help) {
-  console.log(HELP);
-} else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0) {
-  console.error("--shared compares with Redis, but cannot run redis-server; install it, and add its folder to PATH");
-  process.exitCode = 2;
+if (options.shared) {
+  if (!hasRedis()) refuse("--shared compares with Redis; install redis-server, and add its folder to PATH");
+  console.log(markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])));
+} else if (options.count) {
+  await measureCount(folder);
+} else if (options.sale) {
+  await measureSales();
+} else if (options.adapters) {
+  await measureAdapters();
+} else if (options.mixes !== undefined) {
+  await measureWorkloads(mixesOf(options.mixes));
 } else {
-  mkdirSync(options.dir, { recursive: true });
-  const folder = mkdtempSync(join(options.dir, "embedded-"));
-  process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
-  if (options.shared) {
-    console.log(
-      markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
-    );
-  } else if (options.count) {
-    await measureCount(folder);
-  } else if (options.sale) {
-    await measureSales(folder);
-  } else if (options.adapters) {
-    await measureAdapters(folder);
-  } else if (options.mixes !== undefined) {
-    await measureWorkloads(folder, mixesOf(options.mixes));
-  } else {
-    await main(folder);
-  }
+  await main();
 }

@@ -9,7 +9,7 @@ import { makePaxos } from "../paxos/index.js";
 import { makeRaft } from "../raft/index.js";
 import { simulate, type SimRuntime } from "../sim/index.js";
 import { EngineCluster } from "./lib/engine-cluster.js";
-import { percentile } from "./lib/figures.js";
+import { median, percentile } from "./lib/figures.js";
 
 const SERVERS = 3;
 const SEEDS = 40;
@@ -18,7 +18,7 @@ const OPERATIONS = 300;
 const text = (value: number): string => (value >= 100 ? value.toFixed(0) : value.toFixed(1)).replace(/\.0$/, "");
 
 const latencies = (values: readonly number[]): string =>
-  `${text(percentile(values, 0.5))} / ${text(percentile(values, 0.99))} ms`;
+  `${text(median(values))} / ${text(percentile(values, 0.99))} ms`;
 
 interface Setup {
   readonly seed?: number;

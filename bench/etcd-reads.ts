@@ -3,37 +3,26 @@
  * earlier revision, as kube-apiserver makes it, gets at that revision, and a snapshot. See --help.
  */
 import { execFile } from "node:child_process";
-import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs, promisify } from "node:util";
+import { promisify } from "node:util";
 
 import { addresses, freePorts, LocalCluster, LOOPBACK, type Child } from "../tools/launcher/index.js";
 import { REST_MS, untilAnswers } from "./lib/capacity/nodes.js";
 import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES, startLargeEtcd } from "./lib/etcd/cluster.js";
-import { grouped, markdownTable, percentile } from "./lib/figures.js";
+import { grouped, markdownTable, median } from "./lib/figures.js";
 import { cpuMsOf } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import { describeLoad } from "./lib/sides.js";
 
-const HELP = `npm run bench -- etcd-reads [options]
+const NOTES = `It needs Linux, and ${PACKAGES}.`;
+const OPTIONS = {
+  keys: ["50000", "keys with values of 100 bytes, each of which changes once after the revision that is read"],
+  rounds: ["5", "the figures are medians of this many"],
+} as const;
 
-  --keys 50000        keys with values of 100 bytes, each of which changes once after the revision that is read
-  --rounds 5          the figures are medians of this many
-  --dir build/bench   where the data are, on a disk; removed afterwards
-
-It needs Linux, and ${PACKAGES}.
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    keys: { type: "string", default: "50000" },
-    rounds: { type: "string", default: "5" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
+const options = beginBenchmark(OPTIONS, NOTES);
 const keyCount = Number(options.keys);
 
 const PAGE_KEYS = 500;
@@ -100,7 +89,7 @@ async function measure(start: (place: LocalCluster, port: number) => Child | Pro
       await load();
       times.push(cpuMs() - before);
     }
-    return percentile(times, 0.5);
+    return median(times);
   };
   const save = (): Promise<unknown> =>
     promisify(execFile)("etcdctl", [`--endpoints=${url}`, "snapshot", "save", join(place.directory, "snapshot.db")]);
@@ -130,9 +119,7 @@ async function measure(start: (place: LocalCluster, port: number) => Child | Pro
   }
 }
 
-beginBenchmark(options, HELP);
 if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
-mkdirSync(options.dir, { recursive: true });
 const ours = await measure((place, etcdPort) => {
   place.configure(1, { etcdPort });
   return place.start(1);

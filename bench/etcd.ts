@@ -3,16 +3,14 @@
  * because a shared machine changes its speed from minute to minute. See --help.
  */
 import { spawn, type ChildProcess } from "node:child_process";
-import { mkdirSync } from "node:fs";
-import { parseArgs } from "node:util";
 
 import { compareSales } from "./lib/cluster-sale.js";
 import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import type { Expiry } from "./lib/expiry.js";
 import { compareFailovers } from "./lib/failover.js";
-import { grouped, markdownTable, percentile } from "./lib/figures.js";
-import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package.js";
+import { describeRatios, grouped, markdownTable, median } from "./lib/figures.js";
+import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS, type Package } from "./lib/package.js";
 import { measureRegions } from "./lib/regions.js";
 import { compareRestarts } from "./lib/restarts.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
@@ -32,57 +30,39 @@ const EXPIRIES = [
   { keys: 100_000, keysPerLease: 1000 },
 ];
 
-const HELP = `npm run bench -- etcd [options]
+const NOTES = `The rival etcd needs ${PACKAGES}. A release is built from the git history on first use.
 
-  --rival etcd           needs ${PACKAGES};
-                         or a release (${RIVAL_VERSIONS}), which is built from the git history on first use;
-                         or the folder of another clone, after \`npm run build\` there
-  --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;
-                         beside another version the default is calls
-                         or port, alone: the Go client on both sides, against kvraft's etcd port
-                         or regions, alone: one client on each side, and nodes 30, 60 and 80 ms apart
-                         or failover, alone: the gap after the leader is killed or frozen, once in each round
-                         or restart, alone: the slowest read on the etcd port in a rolling restart
-                         or sale, alone: 64 buyers of one item, with increments and without; it needs no etcd
-  --tls                  mutual TLS on all connections, as with Kubernetes; only for the parts port and failover
-  --callers 1,4          for the part port: the callers of one client that has all endpoints
-  --scale 1              multiplies the watchers, waiters and keys of the last two parts
-  --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
-  --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
-                         YCSB's A to F, A-uniform and A-one-key, or ycsb for those eight; A-write-only;
-                         beside another version also touch and watch (a put with its event);
-                         the default is then put,get,list,watch
-  --seconds 1            of each turn, after a quarter of that to warm up
-  --rounds 5             number of rounds per side and load
-  --warm-up 10           seconds of load for each side before all that, in which V8 compiles;
-                         and as many again of the first YCSB mix
-  --busy 0               other programs that run meanwhile, each of which keeps a core busy
-  --delay 0              milliseconds from node to node; only beside another version
-  --keys 10000           in the store, which the calls use; only beside another version
-  --dir build/bench      where the data are, on a disk; removed afterwards
-`;
+The parts are calls, waiters (watch fan-out and the lock queue) and expiry (mass expiry). These others run alone:
+  port       the Go client on both sides, against kvraft's etcd port
+  regions    one client on each side, and nodes 30, 60 and 80 ms apart
+  failover   the gap after the leader is killed or frozen, once in each round
+  restart    the slowest read on the etcd port in a rolling restart
+  sale       64 buyers of one item, with increments and without; it needs no etcd
 
-const { values: options } = parseArgs({
-  options: {
-    rival: { type: "string", default: "etcd" },
-    parts: { type: "string" },
-    tls: { type: "boolean", default: false },
-    callers: { type: "string", default: "1,4" },
-    scale: { type: "string", default: "1" },
-    loads: { type: "string", default: "256,256x256,64,1" },
-    mixes: { type: "string" },
-    seconds: { type: "string", default: "1" },
-    rounds: { type: "string", default: "5" },
-    "warm-up": { type: "string", default: "10" },
-    busy: { type: "string", default: "0" },
-    delay: { type: "string", default: "0" },
-    keys: { type: "string" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
+The mixes are put, get (linearizable), list (of 100 keys), lock, transaction and A-write-only,
+and YCSB's A to F, A-uniform and A-one-key, or ycsb for those eight.
+Beside another version, there are also touch and watch (a put with its event).`;
+const OPTIONS = {
+  rival: ["etcd", `or a release (${RIVAL_VERSIONS}), or the folder of another clone after \`npm run build\` there`],
+  parts: [undefined, "see below; the default is calls,waiters,expiry, and calls beside another version"],
+  tls: [false, "mutual TLS on all connections, as with Kubernetes; only for the parts port and failover"],
+  callers: ["1,4", "for the part port: the callers of one client that has all endpoints"],
+  scale: ["1", "multiplies the watchers, waiters and keys of the parts waiters and expiry"],
+  loads: ["256,256x256,64,1", "clients; with x and how many connections they have, else one for all"],
+  mixes: [undefined, "see below; the default is put,get, and put,get,list,watch beside another version"],
+  seconds: ["1", "of each turn, after a quarter of that to warm up"],
+  rounds: ["5", "number of rounds per side and load"],
+  "warm-up": ["10", "seconds of load for each side, in which V8 compiles; and as many again of the first YCSB mix"],
+  busy: ["0", "other programs that run meanwhile, each of which keeps a core busy"],
+  delay: ["0", "milliseconds from node to node; only beside another version"],
+  keys: [undefined, "in the store, 10000 by default, which the calls use; only beside another version"],
+} as const;
 
-const mixes = mixesOf(options.mixes ?? (options.rival === "etcd" ? "put,get" : "put,get,list,watch"));
+const options = beginBenchmark(OPTIONS, NOTES);
+
+const { rival, dir } = options;
+const rounds = Number(options.rounds);
+const mixes = mixesOf(options.mixes ?? (rival === "etcd" ? "put,get" : "put,get,list,watch"));
 
 let hasWarmedUpMix = false;
 
@@ -96,11 +76,9 @@ async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Tu
   for (const side of sides) await side.measure(load, warmUpSeconds);
 
   const turns: Turn[] = [];
-  for (let round = 0; round < Number(options.rounds); round++) turns.push(await takeTurn(sides, load, seconds, round));
+  for (let round = 0; round < rounds; round++) turns.push(await takeTurn(sides, load, seconds, round));
   return turns;
 }
-
-const median = (values: readonly number[]): number => percentile(values, 0.5);
 
 /** Returns each side's median of a figure, as "own / other". */
 function pairOf(turns: readonly Turn[], field: keyof SideFigures, digits: number): string {
@@ -111,10 +89,8 @@ function pairOf(turns: readonly Turn[], field: keyof SideFigures, digits: number
 }
 
 function cellsOf(turns: readonly Turn[], cpu: keyof SideFigures = "cpuMicros"): string[] {
-  const ratios = turns.map(ratioOf);
   const pair = (field: keyof SideFigures, digits: number): string => pairOf(turns, field, digits);
-  const spread = `${percentile(ratios, 0.1).toFixed(2)} to ${percentile(ratios, 0.9).toFixed(2)}`;
-  return [`${median(ratios).toFixed(2)} (${spread})`, pair("perSecond", 0), pair("p99Ms", 1), pair(cpu, 1)];
+  return [describeRatios(turns.map(ratioOf)), pair("perSecond", 0), pair("p99Ms", 1), pair(cpu, 1)];
 }
 
 const COLUMNS = ["load", "what", "ratio (range)", "operations/s", "p99 in ms", "CPU µs per operation"];
@@ -147,7 +123,7 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
     const cellsFor = async (load: SideLoad): Promise<string[]> => {
       const turns = await measure(sides, load);
       const ratios = turns.map(([own, other]) => (other.nodeCpuMicros ?? NaN) / (own.nodeCpuMicros ?? NaN));
-      return [...cellsOf(turns, "nodeCpuMicros"), percentile(ratios, 0.5).toFixed(2), pairOf(turns, "medianMs", 2)];
+      return [...cellsOf(turns, "nodeCpuMicros"), median(ratios).toFixed(2), pairOf(turns, "medianMs", 2)];
     };
     for (const clients of options.callers.split(",").map(Number)) {
       const who = `${clients} ${clients === 1 ? "caller" : "callers"}, all endpoints`;
@@ -212,51 +188,33 @@ async function printTable(measured: AsyncIterable<string[]>): Promise<void> {
   console.log(`${markdownTable(rows)}\n`);
 }
 
-async function compareRegions(): Promise<void> {
-  const { rival, dir, seconds, rounds } = options;
-  if (rival !== "etcd" || options.tls) throw new Error("the part regions takes neither another --rival nor --tls");
-  if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
-  mkdirSync(dir, { recursive: true });
-  const describeHost = watchHost();
-  await printTable(measureRegions(await loadPackage("kvraft", INSTALLED), dir, Number(seconds), Number(rounds)));
-  console.log(describeHost());
+interface LonePart {
+  readonly takesRival?: boolean;
+  readonly takesTls?: boolean;
+  measure(kvraft: Package, rival: Package | undefined): AsyncIterable<string[]>;
 }
 
-async function measureFailovers(): Promise<void> {
-  const { rival, dir, rounds, tls } = options;
-  if (rival !== "etcd") throw new Error("the part failover takes no other --rival");
-  if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
-  mkdirSync(dir, { recursive: true });
-  const describeHost = watchHost();
-  await printTable(compareFailovers(await loadPackage("kvraft", INSTALLED), dir, Number(rounds), tls));
-  console.log(describeHost());
-}
+/** The parts that start their own clusters, and so need a run of their own. */
+const LONE_PARTS: Readonly<Record<string, LonePart>> = {
+  regions: { measure: (kvraft) => measureRegions(kvraft, dir, Number(options.seconds), rounds) },
+  failover: { takesTls: true, measure: (kvraft) => compareFailovers(kvraft, dir, rounds, options.tls) },
+  restart: { takesRival: true, measure: (kvraft, version) => compareRestarts(kvraft, version, dir, rounds) },
+  sale: { measure: () => compareSales(dir, rounds, Number(options.seconds) * 1000) },
+};
 
-async function measureRestarts(): Promise<void> {
-  const { rival, dir, rounds } = options;
-  if (options.tls) throw new Error("the part restart does not take --tls");
-  if (!(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
-  mkdirSync(dir, { recursive: true });
+async function runAlone(name: string, part: LonePart): Promise<void> {
+  if (rival !== "etcd" && !part.takesRival) throw new Error(`the part ${name} takes no other --rival`);
+  if (options.tls && !part.takesTls) throw new Error(`the part ${name} does not take --tls`);
+  if (name !== "sale" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}`);
   const version = rival === "etcd" ? undefined : await loadRival(rival);
   const describeHost = watchHost();
-  await printTable(compareRestarts(await loadPackage("kvraft", INSTALLED), version, dir, Number(rounds)));
-  console.log(describeHost());
-}
-
-async function measureSales(): Promise<void> {
-  const { rival, dir, seconds, rounds } = options;
-  if (rival !== "etcd" || options.tls) throw new Error("the part sale takes neither another --rival nor --tls");
-  const describeHost = watchHost();
-  await printTable(compareSales(dir, Number(rounds), Number(seconds) * 1000));
+  await printTable(part.measure(await loadPackage("kvraft", INSTALLED), version));
   console.log(describeHost());
 }
 
 async function main(): Promise<void> {
-  const { rival, dir } = options;
   const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
-    if (["regions", "failover", "restart", "sale"].includes(name)) {
-      throw new Error(`the part ${name} needs a run of its own`);
-    }
+    if (name in LONE_PARTS) throw new Error(`the part ${name} needs a run of its own`);
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;
@@ -273,7 +231,6 @@ async function main(): Promise<void> {
   const isPort = options.parts === "port";
   if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
   if (options.tls && !isPort) throw new Error("--tls needs --parts port");
-  mkdirSync(dir, { recursive: true });
   const kvraft = await loadPackage("kvraft", INSTALLED);
   const version = rival === "etcd" ? undefined : await loadRival(rival);
   await using own = isPort ? await etcdSide(dir, kvraft, options.tls) : await kvraftSide(kvraft, dir, delayMs, keys);
@@ -291,15 +248,5 @@ async function main(): Promise<void> {
   console.log(describeHost());
 }
 
-beginBenchmark(options, HELP);
-if (options.parts === "regions") {
-  await compareRegions();
-} else if (options.parts === "failover") {
-  await measureFailovers();
-} else if (options.parts === "restart") {
-  await measureRestarts();
-} else if (options.parts === "sale") {
-  await measureSales();
-} else {
-  await main();
-}
+const lonePart = LONE_PARTS[options.parts ?? ""];
+await (lonePart === undefined ? main() : runAlone(options.parts as string, lonePart));

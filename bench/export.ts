@@ -1,41 +1,25 @@
 // Measures the CPU time of `kvraft export` and `kvraft import`, beside that of an export of permanent keys. The store
 // and the commands run in this process, so that the time includes both sides, and no command's start. See --help.
 
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { parseArgs } from "node:util";
 
 import { openStore } from "../server/index.js";
 import { main } from "../tools/cli/main.js";
 import { processOutside } from "../tools/cli/outside.js";
-import { beginBenchmark } from "./lib/command.js";
-import { grouped, markdownTable, ownCpuMicros, percentile } from "./lib/figures.js";
+import { beginBenchmark, temporaryFolder } from "./lib/command.js";
+import { grouped, markdownTable, median, ownCpuMicros } from "./lib/figures.js";
 
 const VALUE = "v".repeat(100);
 const TTL_MS = 3_600_000;
 const KEYS_PER_FILL = 1000;
 
-const HELP = `npm run bench -- export [options]
-
-  --keys 20000        the keys of each load, with values of 100 bytes
-  --rounds 5          the figures are medians, after one more round to warm up
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    keys: { type: "string", default: "20000" },
-    rounds: { type: "string", default: "5" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  keys: ["20000", "the keys of each load, with values of 100 bytes"],
+  rounds: ["5", "the figures are medians, after one more round to warm up"],
 });
-beginBenchmark(options, HELP);
 
 const keys = Number(options.keys);
-mkdirSync(options.dir, { recursive: true });
-const directory = mkdtempSync(join(options.dir, "export-"));
-process.once("exit", () => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryFolder(options.dir);
 const dataDir = join(directory, "store");
 const plainFile = join(directory, "plain.jsonl");
 
@@ -83,7 +67,7 @@ async function run({ name, args, expected }: Load): Promise<number> {
   }
 }
 
-const medians = LOADS.map(({ cpuMs }) => percentile(cpuMs, 0.5));
+const medians = LOADS.map(({ cpuMs }) => median(cpuMs));
 const [baseMs = NaN] = medians;
 const rows = LOADS.map(({ name }, i) => {
   const ms = medians[i] as number;

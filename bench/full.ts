@@ -1,5 +1,4 @@
 /** Fills a node to its default limit with each class of keys, and measures its peak memory under load. See --help. */
-import { parseArgs } from "node:util";
 
 import type { Clerk } from "../kvraft/index.js";
 import { beginBenchmark } from "./lib/command.js";
@@ -16,27 +15,17 @@ const CLERKS = 16;
 const DELETED_PERCENT = 40;
 const SIZES = ["30/100", "30/1000", "200/1", "500/1", "500/1000", "30/1024", "600/1"];
 const KINDS = ["plain", "ttl", "lease"];
+const CLASSES = SIZES.flatMap((size) => KINDS.map((kind) => `${size}/${kind}`));
 
-const HELP = `npm run bench -- full [options]
+const NOTES = `Fills one node until a put fails with STORE_FULL. It then deletes ${DELETED_PERCENT} % of the keys at random,
+fills the node again, and overwrites random keys until the node has finished another snapshot.`;
+const OPTIONS = {
+  classes: [CLASSES.join(), `each is the bytes of a key / the bytes of a value / ${KINDS.join(", ")}`],
+  memory: ["512", "the node's maxMemoryBytes in MiB; its heap gets half, as in a container"],
+  release: [undefined, "measures the release of this version instead"],
+} as const;
 
-Fills one node until a put fails with STORE_FULL. It then deletes ${DELETED_PERCENT} % of the keys at random, fills the node again, and
-overwrites random keys until the node has finished another snapshot.
-
-  --classes 500/1/ttl,...   bytes of a key / bytes of a value / ${KINDS.join(", ")}; default: each kind of ${SIZES.join(" ")}
-  --memory 512              the node's maxMemoryBytes in MiB; its heap gets half, as in a container
-  --release 0.13.0          measures this release instead
-  --dir build/bench         where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    classes: { type: "string", default: SIZES.flatMap((size) => KINDS.map((kind) => `${size}/${kind}`)).join() },
-    memory: { type: "string", default: "512" },
-    release: { type: "string" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
+const options = beginBenchmark(OPTIONS, NOTES);
 const memoryMib = Number(options.memory);
 
 const hash = (i: number): number => Math.imul(i, 2654435761) >>> 0;
@@ -95,7 +84,6 @@ async function measure(script: string, name: string): Promise<string[]> {
   ];
 }
 
-beginBenchmark(options, HELP);
 const { script } = await (options.release === undefined
   ? loadPackage("kvraft", INSTALLED)
   : loadRival(options.release));

@@ -7,7 +7,6 @@
 import { once } from "node:events";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
 import { PaxosClient, PaxosNode, type PaxosConfig } from "kvraft/server";
@@ -20,30 +19,17 @@ const IDS = [1, 2, 3];
 /** All items must have arrived within this time. */
 const END_MS = 600_000;
 
-const HELP = `npm run bench -- groups [options]
+const NOTES = "The exit code is 1 if the order broke, or a node missed an item.";
+const OPTIONS = {
+  engine: [ENGINE_NAMES.join(), "which engines, one after the other"],
+  items: ["100000", 'integers, before the "end"'],
+  buffer: ["2000", "the client's send buffer"],
+  memory: [false, "without persistence: no disk"],
+  node: [undefined, "internal: runs a node with this configuration"],
+  json: [false, "internal: the launcher passes it to every node"],
+} as const;
 
-  --engine ${ENGINE_NAMES.join()}   which engines, one after the other
-  --items 100000   integers, before the "end"
-  --buffer 2000    the client's send buffer
-  --memory         without persistence: no disk
-  --dir build/bench  where the data are, on a disk; removed afterwards
-
-Exit code 1 where the order broke, or a node missed an item.
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    engine: { type: "string", default: ENGINE_NAMES.join() },
-    items: { type: "string", default: "100000" },
-    buffer: { type: "string", default: "2000" },
-    memory: { type: "boolean", default: false },
-    dir: { type: "string", default: "build/bench" },
-    // The launcher starts a node with these two.
-    node: { type: "string" },
-    json: { type: "boolean" },
-    help: { type: "boolean", default: false },
-  },
-});
+const options = beginBenchmark(OPTIONS, NOTES);
 
 /** A node's report after it has received "end". */
 interface Seen {
@@ -132,7 +118,6 @@ async function main(): Promise<void> {
   for (const engine of options.engine.split(",") as EngineName[]) if (!(await run(engine))) process.exitCode = 1;
 }
 
-beginBenchmark(options, HELP);
 if (options.node === undefined) {
   await main();
 } else {

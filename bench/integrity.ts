@@ -4,18 +4,15 @@
  * the time, in alternating pairs. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 
 import type { KvClient } from "../server/index.js";
 import { beginBenchmark } from "./lib/command.js";
-import { percentile, rateOf } from "./lib/figures.js";
+import { median, rateOf } from "./lib/figures.js";
 import { ask, finding, findingsTable, MB, storeOf, type Finding } from "./lib/goals.js";
-import { Nodes, serving } from "./lib/nodes.js";
-import { PROGRAM } from "./lib/package.js";
+import { PROBE, serving, startNodes, type Nodes } from "./lib/nodes.js";
 import { describeLoad } from "./lib/sides.js";
 import { fillState, keyOf, runSteadyLoad } from "./lib/stress/steady-load.js";
 
-const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;
 const STEADY_PUTS_PER_SECOND = 200;
 const CALLERS = 64;
@@ -29,22 +26,10 @@ const SETTLE_MS = 8000;
 const MAX_COST = 0.03;
 const MAX_PAUSE_MS = 50;
 
-const HELP = `npm run bench -- integrity [options]
-
-  --megabytes 1000    the size of the store
-  --pairs 3           how often to measure with and without
-  --seconds 10        the length of each measurement
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    megabytes: { type: "string", default: "1000" },
-    pairs: { type: "string", default: "3" },
-    seconds: { type: "string", default: "10" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  megabytes: ["1000", "the size of the store"],
+  pairs: ["3", "how often to measure with and without"],
+  seconds: ["10", "the length of each measurement"],
 });
 const bytes = Number(options.megabytes) * MB;
 const seconds = Number(options.seconds);
@@ -70,7 +55,7 @@ async function measurePhase(nodes: Nodes, client: KvClient): Promise<Phase> {
   let puts = 0;
   const put = (): Promise<void> => client.clerk.put(keyOf((++puts * 7_368_787) % plan.keys), value);
   const { perSecond: putsPerSecond } = await rateOf(CALLERS, seconds * 1000, put);
-  const idleShare = percentile(spentMicros, 0.5) / (seconds * 1e6);
+  const idleShare = median(spentMicros) / (seconds * 1e6);
   return { idleShare, pauseMs: Math.max(...pauses.map(({ ownMs }) => ownMs)), putsPerSecond };
 }
 
@@ -80,8 +65,7 @@ async function measure(): Promise<Finding[]> {
   const flags = ["--max-old-space-size=4096", "--import", PROBE];
   const argumentsOf: ReturnType<typeof serving> = (...args) =>
     serving({ maxStateBytes: 2 * bytes, verifyInterval })(...args);
-  await using nodes = await Nodes.prepare(PROGRAM, options.dir, 3, argumentsOf, flags);
-  await nodes.startAll();
+  await using nodes = await startNodes(options.dir, argumentsOf, flags);
   await using client = nodes.connect();
   await fillState([client.clerk], plan);
   // This shortens the logs, so that no phase has to take a snapshot.
@@ -108,20 +92,15 @@ async function measure(): Promise<Finding[]> {
 
 function findingsOf(pairs: readonly (readonly [off: Phase, on: Phase])[]): Finding[] {
   const spread = (values: readonly number[], text: (value: number) => string): string =>
-    `${text(percentile(values, 0.5))} (${text(Math.min(...values))} to ${text(Math.max(...values))})`;
+    `${text(median(values))} (${text(Math.min(...values))} to ${text(Math.max(...values))})`;
   const percent = (share: number): string => `${(100 * share).toFixed(1)} %`;
   const shares = pairs.map(([off, on]) => on.idleShare - off.idleShare);
   const losses = pairs.map(([off, on]) => 1 - on.putsPerSecond / off.putsPerSecond);
   const [without, withBoth] = [0, 1].map((side) => Math.max(...pairs.map((pair) => pair[side]?.pauseMs ?? 0)));
   const goal = `under ${percent(MAX_COST)}`;
   return [
-    finding(
-      "CPU time of a node, as a share of one core",
-      spread(shares, percent),
-      goal,
-      percentile(shares, 0.5) < MAX_COST,
-    ),
-    finding("put throughput lost", spread(losses, percent), goal, percentile(losses, 0.5) < MAX_COST),
+    finding("CPU time of a node, as a share of one core", spread(shares, percent), goal, median(shares) < MAX_COST),
+    finding("put throughput lost", spread(losses, percent), goal, median(losses) < MAX_COST),
     finding("longest pause with both off", `${without?.toFixed(0)} ms`),
     finding(
       "with both running",
@@ -132,7 +111,6 @@ function findingsOf(pairs: readonly (readonly [off: Phase, on: Phase])[]): Findi
   ];
 }
 
-beginBenchmark(options, HELP);
 const findings = await measure();
 console.log(describeLoad());
 console.log(findingsTable(findings));

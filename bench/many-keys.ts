@@ -2,15 +2,13 @@
  * Fills one node with millions of small keys, and measures memory, CPU time, pauses and a restart, beside Redis and
  * etcd. See --help.
  */
-import { mkdirSync } from "node:fs";
-import { parseArgs } from "node:util";
 
 import { etcd } from "./lib/capacity/etcd.js";
 import { embeddedKvraft, servedKvraft } from "./lib/capacity/kvraft.js";
 import { measure, type Plan } from "./lib/capacity/many-keys.js";
 import { hasRedis, redis } from "./lib/capacity/redis.js";
 import { putWith, type Puts } from "./lib/capacity/small-puts.js";
-import { beginBenchmark } from "./lib/command.js";
+import { beginBenchmark, chosen, refuse } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import { grouped, markdownTable } from "./lib/figures.js";
 import { watchHost } from "./lib/sides.js";
@@ -21,35 +19,22 @@ const SYSTEMS = {
   redis,
   etcd: (folder: string) => etcd(folder, "bench/lib/etcd/many-keys.go", (puts: Puts) => [JSON.stringify(puts)]),
 };
-const NAMES = Object.keys(SYSTEMS);
+const NAMES = Object.keys(SYSTEMS) as (keyof typeof SYSTEMS)[];
 
-const HELP = `npm run bench -- many-keys [options]
+const NOTES = `The systems redis and etcd need redis-server, and ${PACKAGES}.`;
+const OPTIONS = {
+  systems: [undefined, `${NAMES.join()} in turn by default; embedded is openStore, whose figures include its caller`],
+  keys: ["4000000", "one or more sizes, with commas between them; keys have 30 bytes, and values 100"],
+  ttl: [false, "gives each key its own TTL; not with etcd"],
+  sample: ["100000", "single puts over which a CPU time is averaged, after as many to warm up"],
+  seconds: ["20", "the steady writer overwrites keys for this long, and then until a snapshot is complete"],
+  hurry: [false, "kvraft does not throttle that snapshot, which shortens it up to seven times, and may save memory"],
+  restarts: ["1", "the time of a restart is the median of this many"],
+} as const;
 
-  --systems ${NAMES.join()}   in turn; embedded is openStore, whose figures include its caller;
-                      the last two need redis-server, and ${PACKAGES}
-  --keys 4000000      one or more sizes, with commas between them; keys have 30 bytes, and values 100
-  --ttl               gives each key its own TTL; not with etcd
-  --sample 100000     single puts over which a CPU time is averaged, after as many to warm up
-  --seconds 20        the steady writer overwrites keys for this long, and then until a snapshot is complete
-  --hurry             kvraft does not throttle that snapshot, which shortens it up to seven times, and may lower the peak of memory
-  --restarts 1        the time of a restart is the median of this many
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    systems: { type: "string" },
-    keys: { type: "string", default: "4000000" },
-    ttl: { type: "boolean", default: false },
-    sample: { type: "string", default: "100000" },
-    seconds: { type: "string", default: "20" },
-    hurry: { type: "boolean", default: false },
-    restarts: { type: "string", default: "1" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
-const names = options.systems?.split(",") ?? NAMES.filter((name) => !options.ttl || name !== "etcd");
+const options = beginBenchmark(OPTIONS, NOTES);
+const possible = NAMES.filter((name) => !options.ttl || name !== "etcd");
+const names = chosen("systems", options.systems ?? possible.join(), NAMES);
 const sizes = options.keys.split(",").map(Number);
 const restarts = Number(options.restarts);
 
@@ -80,7 +65,6 @@ async function run(name: keyof typeof SYSTEMS, keys: number): Promise<Map<string
 }
 
 async function main(): Promise<void> {
-  mkdirSync(options.dir, { recursive: true });
   const describeHost = watchHost();
   const header = [""];
   const runs: Map<string, string>[] = [];
@@ -88,7 +72,7 @@ async function main(): Promise<void> {
     for (const name of names) {
       header.push(`${name}, ${grouped(keys)} ${options.ttl ? "TTL keys" : "keys"}`);
       console.error(header.at(-1));
-      runs.push(await run(name as keyof typeof SYSTEMS, keys));
+      runs.push(await run(name, keys));
     }
   }
   const labels = new Set(runs.flatMap((figures) => [...figures.keys()]));
@@ -96,26 +80,14 @@ async function main(): Promise<void> {
   console.log(`${markdownTable([header, ...rows])}\n\n${describeHost()}`);
 }
 
-async function problemWithOptions(): Promise<string | null> {
-  if (!names.every((name) => NAMES.includes(name))) {
-    return `--systems takes ${NAMES.join(", ")}, not "${options.systems}"`;
-  }
-  if (![...sizes, Number(options.sample)].every((count) => Number.isInteger(count) && count > 1)) {
-    return "--keys and --sample must be whole numbers above 1";
-  }
-  if (!(Number(options.seconds) >= 0)) return `--seconds must be 0 or more, not "${options.seconds}"`;
-  if (!(Number.isInteger(restarts) && restarts > 0)) return `--restarts must be 1 or more, not "${options.restarts}"`;
-  if (names.includes("redis") && !hasRedis()) return "install redis-server, or leave redis out of --systems";
-  if (!names.includes("etcd")) return null;
-  if (options.ttl) return "etcd has leases instead of a TTL for each key; leave it out of --systems";
-  return (await hasEtcd()) ? null : `install ${PACKAGES}, or leave etcd out of --systems`;
+if (![...sizes, Number(options.sample)].every((count) => Number.isInteger(count) && count > 1)) {
+  refuse("--keys and --sample must be whole numbers above 1");
 }
-
-beginBenchmark(options, HELP);
-const problem = await problemWithOptions();
-if (problem === null) {
-  await main();
-} else {
-  console.error(problem);
-  process.exitCode = 2;
+if (!(Number(options.seconds) >= 0)) refuse(`--seconds must be 0 or more, not "${options.seconds}"`);
+if (!(Number.isInteger(restarts) && restarts > 0)) refuse(`--restarts must be 1 or more, not "${options.restarts}"`);
+if (names.includes("redis") && !hasRedis()) refuse("install redis-server, or leave redis out of --systems");
+if (names.includes("etcd")) {
+  if (options.ttl) refuse("etcd has leases instead of a TTL for each key; leave it out of --systems");
+  if (!(await hasEtcd())) refuse(`install ${PACKAGES}, or leave etcd out of --systems`);
 }
+await main();

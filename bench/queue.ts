@@ -4,14 +4,13 @@
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 
 import { Child, LOOPBACK } from "../tools/launcher/index.js";
 import { call } from "./lib/capacity/ipc.js";
 import { startRedis } from "./lib/capacity/redis.js";
 import { beginBenchmark } from "./lib/command.js";
 import { install } from "./lib/embedded/embedded.js";
-import { grouped, markdownTable, percentile } from "./lib/figures.js";
+import { grouped, markdownTable, median } from "./lib/figures.js";
 import { cpuMsOf, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import type { Load, Setup } from "./lib/queue/program.js";
@@ -28,26 +27,14 @@ const LOADS: Readonly<Record<string, Load & { readonly backlog?: Partial<Load> }
   queues: { ...PLAIN, queues: 1000, concurrency: 1 },
 };
 
-const HELP = `npm run bench -- queue [options]
+const NOTES = "It needs redis-server on the PATH, and installs BullMQ into the folder on first use.";
+const OPTIONS = {
+  loads: [Object.keys(LOADS).join(), "which loads"],
+  setups: ["store,node", "an openStore, and a server"],
+  rounds: ["5", "the figures are medians of alternating rounds, after two to warm up"],
+} as const;
 
-It needs redis-server on the PATH, and installs BullMQ into the folder on first use.
-
-  --loads ${Object.keys(LOADS).join(",")}
-  --setups store,node
-  --rounds 5          the figures are medians of alternating rounds, after two to warm up
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    loads: { type: "string", default: Object.keys(LOADS).join() },
-    setups: { type: "string", default: "store,node" },
-    rounds: { type: "string", default: "5" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
-beginBenchmark(options, HELP);
+const options = beginBenchmark(OPTIONS, NOTES);
 
 const WARM_UP_ROUNDS = 2;
 const POLL_MS = 20;
@@ -120,12 +107,8 @@ for (const setup of options.setups.split(",")) {
       const [theirRate, theirCpu] = await round(theirs, load, hasDueBacklog);
       if (i >= WARM_UP_ROUNDS) rounds.push([rate, theirRate, rate / theirRate, cpu, theirCpu]);
     }
-    const medianAt = (column: number): number =>
-      percentile(
-        rounds.map((row) => row[column] as number),
-        0.5,
-      );
-    const cells = [0, 1, 2, 3, 4].map(medianAt).map((median, i) => (i === 2 ? median.toFixed(2) : grouped(median)));
+    const medianAt = (column: number): number => median(rounds.map((row) => row[column] as number));
+    const cells = [0, 1, 2, 3, 4].map(medianAt).map((value, i) => (i === 2 ? value.toFixed(2) : grouped(value)));
     rows.push([setup, name, ...cells]);
     console.error(rows.at(-1)?.join("  "));
   }

@@ -4,22 +4,18 @@
  * of mass expiry. The part `streams` shows whether the largest transactions disturb a cluster. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES } from "../server/config/settings.js";
-import { beginBenchmark } from "./lib/command.js";
+import { beginBenchmark, chosen } from "./lib/command.js";
 import { grouped, markdownTable, rateOf } from "./lib/figures.js";
 import { SMALL_VALUE } from "./lib/fill.js";
 import { ask } from "./lib/goals.js";
 import { streamLargest } from "./lib/large-transactions.js";
 import { Meter, type Cost } from "./lib/meter.js";
-import { isLeader, Nodes, serving } from "./lib/nodes.js";
-import { PROGRAM } from "./lib/package.js";
+import { PROBE, serving, startNodes } from "./lib/nodes.js";
 import { SCALE_LOADS, type LoadContext, type ScaleLoad } from "./lib/scale-loads.js";
 import { watchHost } from "./lib/sides.js";
 
-const PROBE = new URL("./lib/probe.js", import.meta.url).href;
-const NODES = 3;
 const CLERKS = 64;
 const GROWTH = 10;
 const MIN_SIZE = 10;
@@ -29,29 +25,13 @@ const MAX_PAUSE_MS = 50;
 const STREAM_MS = 30_000;
 const PARTS = [...Object.keys(SCALE_LOADS), "streams"];
 
-const HELP = `npm run bench -- scale [options]
-
-  --parts ${PARTS.join()}
-                      which loads; ttl includes mass expiry, and streams commits the largest transactions
-  --engine raft       or paxos
-  --scale 1           multiplies all sizes, and the length of a stream; a transaction takes at most 1
-  --seconds 1         measured for each steady load, after a quarter of that to warm up
-  --warm-up 5         seconds of single calls before each part, and at least as long of the part itself
-  --timeout 240       seconds after which a part fails
-  --dir build/bench   where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    parts: { type: "string", default: PARTS.join() },
-    engine: { type: "string", default: "raft" },
-    scale: { type: "string", default: "1" },
-    seconds: { type: "string", default: "1" },
-    "warm-up": { type: "string", default: "5" },
-    timeout: { type: "string", default: "240" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  parts: [PARTS.join(), "which loads; ttl includes mass expiry, and streams commits the largest transactions"],
+  engine: ["raft", "or paxos"],
+  scale: ["1", "multiplies all sizes, and the length of a stream; a transaction takes at most 1"],
+  seconds: ["1", "measured for each steady load, after a quarter of that to warm up"],
+  "warm-up": ["5", "seconds of single calls before each part, and at least as long of the part itself"],
+  timeout: ["240", "seconds after which a part fails"],
 });
 
 function positive(name: "scale" | "seconds" | "warm-up" | "timeout"): number {
@@ -71,10 +51,8 @@ async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): 
   const usual = Math.max(MIN_SIZE, Math.round(load.usualSize * positive("scale")));
   const ms = positive("seconds") * 1000;
   const settings = serving({ ...load.settings, engine });
-  await using nodes = await Nodes.prepare(PROGRAM, options.dir, NODES, settings, ["--import", PROBE]);
-  await nodes.startAll();
+  await using nodes = await startNodes(options.dir, settings, ["--import", PROBE]);
   await using client = nodes.connect();
-  await nodes.until(client, isLeader);
   const clerks = Array.from({ length: CLERKS }, () => client.makeClerk());
   const timeout = sleep(positive("timeout") * 1000, undefined, { ref: false }).then(() => {
     throw new Error(`no result after ${options.timeout} s; lower --scale or raise --timeout`);
@@ -95,16 +73,14 @@ async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): 
   const until = performance.now() + warmUpMs;
   do await run(usual, true);
   while (performance.now() < until);
-  // ask => Reading each node's longest pause resets it, which discards the pauses of the warm-up.
+  // Reading each node's longest pause resets it, which discards the pauses of the warm-up.
   await Promise.all(nodes.ids.map((id) => ask(nodes, id, "pause")));
   addRows(load, usual, await run(usual), await run(usual * GROWTH));
 }
 
 async function stream(engine: (typeof ENGINE_NAMES)[number]): Promise<void> {
-  await using nodes = await Nodes.prepare(PROGRAM, options.dir, NODES, serving({ engine }), ["--import", PROBE]);
-  await nodes.startAll();
+  await using nodes = await startNodes(options.dir, serving({ engine }), ["--import", PROBE]);
   await using client = nodes.connect();
-  await nodes.until(client, isLeader);
   for await (const result of streamLargest(nodes, client, STREAM_MS * positive("scale"))) {
     const { name, commits, elections, lostLocks, pauseMs } = result;
     streamRows.push([name, ...[commits, elections, lostLocks, pauseMs].map(grouped)]);
@@ -140,9 +116,7 @@ function addRows(
 async function main(): Promise<void> {
   const engine = ENGINE_NAMES.find((name) => name === options.engine);
   if (engine === undefined) throw new Error(`there is no engine "${options.engine}"; see --help`);
-  const names = options.parts.split(",");
-  const unknown = names.find((name) => !PARTS.includes(name));
-  if (unknown !== undefined) throw new Error(`there is no part "${unknown}"; see --help`);
+  const names = chosen("parts", options.parts, PARTS);
   for (const name of ["scale", "seconds", "warm-up", "timeout"] as const) positive(name);
   const describeHost = watchHost();
   for (const name of names) {
@@ -159,7 +133,6 @@ async function main(): Promise<void> {
   console.log([...misses, `${engine}; ${describeHost()}`].join("\n"));
 }
 
-beginBenchmark(options, HELP);
 await main();
 // The calls of a part that has failed may still be waiting.
 process.exit();

@@ -9,34 +9,19 @@
 // each put would cost more.
 
 import { writeFileSync } from "node:fs";
-import { parseArgs } from "node:util";
 
+import { beginBenchmark, chosen } from "./lib/command.js";
 import { measurePause } from "./lib/shards/pause.js";
 import { measureRouting } from "./lib/shards/routing.js";
 import { measureScaling } from "./lib/shards/scaling.js";
 
-const HELP = `npm run bench -- shards [options]
-
-  --parts scaling,routing,pause
-  --groups 1,2,4,8,16,32   scaling: the numbers of groups
-  --clients 8              scaling: the number of client processes
-  --plot FILE              scaling: writes the plot as SVG
-  --rounds 9               routing and pause: the number of measurements, of which the median counts
-  --scale 1                pause: multiplies the size of each shard
-  --dir build/bench        the folder for the nodes' data, on a disk
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    parts: { type: "string", default: "scaling,routing,pause" },
-    groups: { type: "string", default: "1,2,4,8,16,32" },
-    clients: { type: "string", default: "8" },
-    plot: { type: "string" },
-    rounds: { type: "string", default: "9" },
-    scale: { type: "string", default: "1" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  parts: ["scaling,routing,pause", "which parts"],
+  groups: ["1,2,4,8,16,32", "scaling: the numbers of groups"],
+  clients: ["8", "scaling: the number of client processes"],
+  plot: [undefined, "scaling: writes the plot to this file, as SVG"],
+  rounds: ["9", "routing and pause: the number of measurements, of which the median counts"],
+  scale: ["1", "pause: multiplies the size of each shard"],
 });
 
 const PARTS: Readonly<Record<string, () => Promise<string>>> = {
@@ -49,10 +34,4 @@ const PARTS: Readonly<Record<string, () => Promise<string>>> = {
   pause: () => measurePause(options.dir, Number(options.rounds), Number(options.scale)),
 };
 
-const parts = options.parts.split(",");
-if (options.help || !parts.every((part) => Object.hasOwn(PARTS, part))) {
-  process.stdout.write(HELP);
-  process.exitCode = options.help ? 0 : 2;
-} else {
-  for (const part of parts) console.log(`${await PARTS[part]?.()}\n`);
-}
+for (const part of chosen("parts", options.parts, Object.keys(PARTS))) console.log(`${await PARTS[part]?.()}\n`);

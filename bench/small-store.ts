@@ -9,13 +9,12 @@
 // old generation grows to about three times the live data between two collections.
 
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
 
-import { beginBenchmark } from "./lib/command.js";
-import { grouped, markdownTable, percentile } from "./lib/figures.js";
+import { beginBenchmark, chosen, temporaryFolder } from "./lib/command.js";
+import { grouped, markdownTable, median } from "./lib/figures.js";
 import type { StepOptions, StepResults } from "./lib/embedded/small-store-step.js";
 
 const STEP = fileURLToPath(new URL("./lib/embedded/small-store-step.js", import.meta.url));
@@ -29,21 +28,14 @@ const ROUNDS = 5;
 /** The second start may take at most ten times as long with ten times the keys. */
 const LOADED_KEYS = [100_000, 1_000_000] as const;
 
-const HELP = `npm run bench -- small-store [options]
+const NOTES = `memory    the memory under puts
+restart   a start after a kill beside one after a close
+loaded    the first and the second start after a load of 100,000 keys, and of a million`;
+const OPTIONS = {
+  parts: ["memory,restart", "any of memory, restart and loaded"],
+} as const;
 
-  --parts memory,restart   the memory under puts, and a start after a kill beside one after a close
-  --parts loaded           the first and the second start after a load of 100,000 keys, and of a million
-  --dir build/bench        where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    parts: { type: "string", default: "memory,restart" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
-});
-beginBenchmark(options, HELP);
+const options = beginBenchmark(OPTIONS, NOTES);
 
 function run<Name extends keyof StepResults>(
   name: Name,
@@ -84,7 +76,7 @@ function restartAfter(writes: number, folder: string): string[] {
     rmSync(dataDir, { recursive: true });
     return { killed, closed };
   });
-  const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number => percentile(pairs.map(pick), 0.5);
+  const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number => median(pairs.map(pick));
   return [
     grouped(writes),
     grouped(medianOf(({ killed }) => killed.ms)),
@@ -94,15 +86,8 @@ function restartAfter(writes: number, folder: string): string[] {
   ];
 }
 
-function makeFolder(): string {
-  mkdirSync(options.dir, { recursive: true });
-  const folder = mkdtempSync(join(options.dir, "small-store-"));
-  process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
-  return folder;
-}
-
 function measureRestart(): string[][] {
-  const folder = makeFolder();
+  const folder = temporaryFolder(options.dir);
   return [
     ["increments", "ms after a kill", "ms after a close", "ratio", "ratio of CPU time"],
     ...INCREMENTS.map((writes) => restartAfter(writes, folder)),
@@ -110,7 +95,7 @@ function measureRestart(): string[][] {
 }
 
 function startsAfterLoad(keys: number): { first: StepResults["visit"]; second: StepResults["visit"] } {
-  const step = { store: { dataDir: makeFolder() }, writes: keys };
+  const step = { store: { dataDir: temporaryFolder(options.dir) }, writes: keys };
   run("load", step);
   return { first: run("visit", step), second: run("visit", step) };
 }
@@ -130,10 +115,5 @@ function measureLoaded(): string[][] {
 }
 
 const PARTS = { memory: measureMemory, restart: measureRestart, loaded: measureLoaded };
-const parts = options.parts.split(",") as (keyof typeof PARTS)[];
-const unknown = parts.find((part) => !Object.hasOwn(PARTS, part));
-if (unknown !== undefined) {
-  console.error(`there is no part "${unknown}"\n\n${HELP}`);
-  process.exit(2);
-}
+const parts = chosen("parts", options.parts, Object.keys(PARTS) as (keyof typeof PARTS)[]);
 for (const part of parts) console.log(`${markdownTable(PARTS[part]())}\n`);

@@ -3,15 +3,16 @@
  * compared with a bare Node process.
  */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
-import { cpSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
+import { cpSync, readdirSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
 
 import type { StoreOptions } from "../server/index.js";
 import { Child, until } from "../tools/launcher/index.js";
-import { percentile } from "./lib/figures.js";
+import { median } from "./lib/figures.js";
 import { finding, findingsTable, MB, megabytes } from "./lib/goals.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM, ROOT } from "./lib/package.js";
+import { residentOf } from "./lib/resident.js";
 
 const ROUNDS = 40;
 /** The idle time after which V8 has returned unused memory to the system. */
@@ -46,12 +47,7 @@ function firstWrite(optionsOf: (round: number) => StoreOptions): { bareMs: numbe
       await kv.put("key", "value")`;
     return { bareMs: cpuMs(""), storeMs: cpuMs(program) };
   });
-  const median = (side: "bareMs" | "storeMs"): number =>
-    percentile(
-      pairs.map((pair) => pair[side]),
-      0.5,
-    );
-  return { bareMs: median("bareMs"), storeMs: median("storeMs") };
+  return { bareMs: median(pairs.map(({ bareMs }) => bareMs)), storeMs: median(pairs.map(({ storeMs }) => storeMs)) };
 }
 
 /**
@@ -74,9 +70,6 @@ async function coldStartMs(copy: string): Promise<number> {
   return elapsedMs;
 }
 
-const residentBytes = (pid: number): number =>
-  Number(/VmRSS:\s+(\d+) kB/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024;
-
 await using nodes = await Nodes.prepare(PROGRAM, process.argv[2] ?? "build/bench", 3, serving());
 const demoMs = await coldStartMs(join(nodes.directory, "clone"));
 await nodes.startAll();
@@ -89,12 +82,8 @@ const get = [PROGRAM, "get", "key", "--nodes", list];
 run(get);
 // Alternate between the two, because the machine's speed may change.
 const pairs = Array.from({ length: ROUNDS }, () => [run(["-e", "0"]), run(get)] as const);
-const [bareMs, getMs] = [0, 1].map((side) =>
-  percentile(
-    pairs.map((pair) => pair[side] as number),
-    0.5,
-  ),
-) as [number, number];
+const bareMs = median(pairs.map(([ms]) => ms));
+const getMs = median(pairs.map(([, ms]) => ms));
 
 const inMemory = firstWrite(() => ({}));
 const ratio = inMemory.storeMs / inMemory.bareMs;
@@ -102,9 +91,9 @@ const durable = firstWrite((round) => ({ dataDir: resolve(nodes.directory, `stor
 
 const bare = spawn(process.execPath, ["-e", "setInterval(() => {}, 1e9)"]);
 await new Promise((done) => setTimeout(done, REST_MS));
-const bareBytes = residentBytes(bare.pid as number);
+const bareBytes = residentOf(bare.pid as number);
 bare.kill();
-const idleBytes = Math.max(...nodes.ids.map((id) => residentBytes(nodes.process(id).pid as number)));
+const idleBytes = Math.max(...nodes.ids.map((id) => residentOf(nodes.process(id).pid as number)));
 
 const beyond = { ms: getMs - bareMs, bytes: idleBytes - bareBytes };
 console.log(

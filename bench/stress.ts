@@ -3,40 +3,26 @@
  * three `kvraft serve` processes with synced disks on loopback, and this process generates the load. Each figure is
  * printed beside its goal. See --help.
  */
-import { mkdirSync } from "node:fs";
-import { parseArgs } from "node:util";
 
 import { SeededRandom } from "../runtime/index.js";
 import type { NodeConfig } from "../server/index.js";
 import { measureCatchUp } from "./lib/stress/catch-up.js";
-import { beginBenchmark } from "./lib/command.js";
+import { beginBenchmark, chosen } from "./lib/command.js";
 import { measureFairness } from "./lib/stress/fairness.js";
 import { findingsTable, type Finding } from "./lib/goals.js";
 import { measureMemory } from "./lib/stress/memory.js";
-import { Nodes, serving } from "./lib/nodes.js";
+import { Nodes, PROBE, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
 import { describeLoad } from "./lib/sides.js";
 import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./lib/stress/slow-link.js";
 import { measureSnapshots } from "./lib/stress/snapshots.js";
 
-const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const NODES = 3;
 const CATCH_UP_LIMIT_SECONDS = 90;
 
-const HELP = `npm run bench -- stress [options]
-
-  --parts snapshots,catch-up,slow-link,memory,fairness   which parts
-  --seconds 20                                           measured for each load
-  --dir build/bench                                      where the data are, on a disk; removed afterwards
-`;
-
-const { values: options } = parseArgs({
-  options: {
-    parts: { type: "string", default: "snapshots,catch-up,slow-link,memory,fairness" },
-    seconds: { type: "string", default: "20" },
-    dir: { type: "string", default: "build/bench" },
-    help: { type: "boolean", default: false },
-  },
+const options = beginBenchmark({
+  parts: ["snapshots,catch-up,slow-link,memory,fairness", "which parts"],
+  seconds: ["20", "measured for each load"],
 });
 
 const seconds = Number(options.seconds);
@@ -70,20 +56,12 @@ const PARTS: Readonly<Record<string, () => Promise<Finding[]>>> = {
   },
 };
 
-async function main(): Promise<void> {
-  mkdirSync(options.dir, { recursive: true });
-  for (const name of options.parts.split(",")) {
-    const part = PARTS[name];
-    if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
-    const started = performance.now();
-    const findings = await part();
-    const took = ((performance.now() - started) / 1000).toFixed(0);
-    console.log(`${name}, ${took} s, ${describeLoad()}`);
-    console.log(`${findingsTable(findings)}\n`);
-  }
+for (const name of chosen("parts", options.parts, Object.keys(PARTS))) {
+  const started = performance.now();
+  const findings = await PARTS[name]!();
+  const took = ((performance.now() - started) / 1000).toFixed(0);
+  console.log(`${name}, ${took} s, ${describeLoad()}`);
+  console.log(`${findingsTable(findings)}\n`);
 }
-
-beginBenchmark(options, HELP);
-await main();
 // Exit explicitly, because after the proxies have reset sockets, Node 20 can stay busy forever instead of exiting.
 process.exit();

@@ -4,21 +4,17 @@
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { PROGRAM, ROOT } from "./package.js";
+import { startNodes } from "./nodes.js";
+import { ROOT } from "./package.js";
 import { BUYERS, cellsOfRates, kvraftShop, measureShops, type TransactionOf } from "./sale.js";
 
-const NODES = 3;
 const EXAMPLE = pathToFileURL(join(ROOT, "examples/combined-transactions.mjs")).href;
 const CLERK_COUNTS = [1, 8];
 
 /** Yields the header of a table, and then each row as soon as it is measured. Each Clerk has its own connection. */
 export async function* compareSales(folder: string, rounds: number, turnMs: number): AsyncIterable<string[]> {
   const { combineTransactions } = (await import(EXAMPLE)) as { combineTransactions: TransactionOf };
-  await using nodes = await Nodes.prepare(PROGRAM, folder, NODES, serving());
-  await nodes.startAll();
-  await using observer = nodes.connect();
-  await nodes.until(observer, isLeader);
+  await using nodes = await startNodes(folder);
   yield [`sales/s, ${BUYERS} buyers`, "Clerks", "this way", "ordinary transactions", "ratio (range)"];
   for (const count of CLERK_COUNTS) {
     const clients = Array.from({ length: count }, () => nodes.connect());

@@ -8,6 +8,14 @@ export function percentile(values: readonly number[], part: number): number {
   return sorted(values)[Math.min(values.length - 1, Math.floor(values.length * part))] as number;
 }
 
+export const median = (values: readonly number[]): number => percentile(values, 0.5);
+
+/** Formats the median of the rounds' ratios, and their range from the 10th to the 90th percentile. */
+export function describeRatios(ratios: readonly number[]): string {
+  const [middle, low, high] = [0.5, 0.1, 0.9].map((part) => percentile(ratios, part).toFixed(2));
+  return `${middle} (${low} to ${high})`;
+}
+
 /** Runs `work` several times. Returns the duration of each round in milliseconds, in ascending order. */
 export async function timed(rounds: number, work: (round: number) => unknown): Promise<number[]> {
   const times: number[] = [];

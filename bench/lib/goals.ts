@@ -1,6 +1,7 @@
 // The table in which a benchmark prints each figure beside its goal, and helpers that read figures from running nodes.
 
 import type { GroupStatus, KvClient, NodeStatus } from "../../server/index.js";
+import { call } from "./capacity/ipc.js";
 import { markdownTable } from "./figures.js";
 import type { Readings, Measure } from "./probe.js";
 import { isLeader, type Nodes } from "./nodes.js";
@@ -29,16 +30,7 @@ export const megabytes = (bytes: number): string => `${(bytes / MB).toFixed(byte
 
 /** Requests a reading from the probe in a node's process; see probe.ts. */
 export function ask<Q extends Measure>(nodes: Nodes, id: number, measure: Q): Promise<Readings[Q]> {
-  const child = nodes.process(id);
-  return new Promise((resolve) => {
-    const onMessage = (message: unknown): void => {
-      if (!(measure in (message as object))) return;
-      child.off("message", onMessage);
-      resolve((message as Readings)[measure]);
-    };
-    child.on("message", onMessage);
-    child.send(measure);
-  });
+  return call(nodes.process(id), measure);
 }
 
 export const storeOf = (status: NodeStatus): GroupStatus => status.groups["kv"] as GroupStatus;

@@ -8,7 +8,10 @@ import { connect, type KvClient, type NodeAddress, type NodeConfig, type NodeSta
 import { addresses, LocalCluster, until } from "../../tools/launcher/index.js";
 import type { LocalClusterOptions, ProgramOptions } from "../../tools/launcher/index.js";
 import { Links } from "../../test/harness/process/links.js";
+import { PROGRAM } from "./package.js";
 
+/** The module that `--import` loads into a node, so that `ask` of goals.ts can take readings. */
+export const PROBE = new URL("./probe.js", import.meta.url).href;
 const TMPFS = 0x01021994;
 const WAIT_MS = 60_000;
 const POLL_MS = 10;
@@ -111,6 +114,22 @@ export class Nodes extends LocalCluster {
     return { nodeFlags: this.#nodeFlags };
   }
 }
+
+/** Starts three `kvraft serve`, and waits for their leader. */
+export async function startNodes(folder: string, argumentsOf = serving(), nodeFlags?: string[]): Promise<Nodes> {
+  const nodes = await Nodes.prepare(PROGRAM, folder, 3, argumentsOf, nodeFlags);
+  try {
+    await nodes.startAll();
+    await using client = nodes.connect();
+    await nodes.until(client, isLeader);
+  } catch (error) {
+    await nodes.close();
+    throw error;
+  }
+  return nodes;
+}
+
+export const addressesOf = (nodes: Nodes): string[] => nodes.ids.map((id) => nodes.addressOf(id));
 
 /** Returns the CPU time of these processes so far in milliseconds, or null on a system without /proc. */
 export function cpuMsOf(pids: readonly number[]): number | null {

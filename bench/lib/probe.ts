@@ -4,6 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 
+import { answer } from "./capacity/ipc.js";
 import { ownCpuMicros } from "./figures.js";
 
 export type Measure = "pause" | "memory" | "cpu";
@@ -82,15 +83,9 @@ async function measureMemory(): Promise<Memory> {
 // Without an IPC channel there is no parent to request readings.
 if (process.send !== undefined) {
   watchPauses();
-  process.on("message", (measure: Measure) => {
-    if (measure === "pause") {
-      void takePause().then((pause) => process.send?.({ pause }));
-    } else if (measure === "cpu") {
-      process.send?.({ cpu: ownCpuMicros() });
-    } else if (measure === "memory") {
-      void measureMemory().then((memory) => process.send?.({ memory }));
-    }
-  });
-  // The listener must not keep a node alive whose start has failed, or the parent would wait for it.
+  answer("pause", takePause);
+  answer("cpu", ownCpuMicros);
+  answer("memory", measureMemory);
+  // The listeners must not keep a node alive whose start has failed, or the parent would wait for it.
   process.channel?.unref();
 }

@@ -8,7 +8,7 @@ import type { Clerk } from "../../kvraft/index.js";
 import { addresses, LocalCluster } from "../../tools/launcher/index.js";
 import { TcpProxy } from "../../test/harness/process/tcp-proxy.js";
 import { compileLoad, EtcdCluster } from "./etcd/cluster.js";
-import { grouped, percentile } from "./figures.js";
+import { grouped, median } from "./figures.js";
 import type { Package } from "./package.js";
 import { newValues } from "./values.js";
 
@@ -90,7 +90,7 @@ async function measurePuts(clerks: readonly Clerk[], load: Load, seconds: number
     }
   };
   await Promise.all(Array.from({ length: clients }, (_, i) => caller(i)));
-  return { perSecond: waits.length / seconds, medianMs: percentile(waits, 0.5) };
+  return { perSecond: waits.length / seconds, medianMs: median(waits) };
 }
 
 /** Yields the header of a table, and then each row as soon as it is measured. */
@@ -129,7 +129,7 @@ export async function* measureRegions(
         for (const { measure, values } of sides) values.push((await measure())[field]);
       }
       // The first round is the warm-up.
-      yield [what, place, ...sides.map(({ values }) => grouped(percentile(values.slice(1), 0.5)))];
+      yield [what, place, ...sides.map(({ values }) => grouped(median(values.slice(1))))];
     }
   }
 }

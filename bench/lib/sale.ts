@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers/promises";
 
 import * as kvraft from "kvraft/server";
 import type { Clerk, Transaction } from "kvraft/server";
-import { grouped, percentile, rateOf } from "./figures.js";
+import { describeRatios, grouped, median, rateOf } from "./figures.js";
 
 export const BUYERS = 64;
 export const FIRST_STOCK = 1_000_000_000;
@@ -125,7 +125,5 @@ export async function measureShops<Name extends string>(
 /** Returns the cells of a table's row: the median of each side's rates, and the ratio within a round with its range. */
 export function cellsOfRates(own: readonly number[], other: readonly number[]): string[] {
   const ratios = own.map((rate, round) => rate / (other[round] as number));
-  const ratioAt = (part: number): string => percentile(ratios, part).toFixed(2);
-  const medians = [own, other].map((rates) => grouped(percentile(rates, 0.5)));
-  return [...medians, `${ratioAt(0.5)} (${ratioAt(0.1)} to ${ratioAt(0.9)})`];
+  return [grouped(median(own)), grouped(median(other)), describeRatios(ratios)];
 }

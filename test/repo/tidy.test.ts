@@ -35,7 +35,11 @@ describe("tidy", () => {
   });
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
   test("no unreachable file", () => {
-    expect(reachProblems(tree, entriesOf(manifest, [...tree.keys()]))).toEqual([]);
+    // bench/main.ts starts the program that has the name of a row in its table.
+    const rows = readFileSync(`${root}bench/main.ts`, "utf8").matchAll(/^ {2}"?([\w-]+)"?: "/gm);
+    const benchmarks = Array.from(rows, ([, name]) => `bench/${name}.ts`);
+    expect([...tree.keys()]).toEqual(expect.arrayContaining(benchmarks));
+    expect(reachProblems(tree, [...entriesOf(manifest, [...tree.keys()]), ...benchmarks])).toEqual([]);
   });
   test("imports name existing files with their extension, or known packages", () => {
     expect(specifierProblems(tree, manifest)).toEqual([]);

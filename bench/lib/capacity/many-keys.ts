@@ -1,6 +1,6 @@
 // The steps of the many-keys benchmark, which are the same for each system (kvraft, etcd or Redis).
 
-import { grouped, percentile } from "../figures.js";
+import { grouped, median } from "../figures.js";
 import { cpuMsOf } from "../nodes.js";
 import { residentOf, takePeakOf } from "../resident.js";
 import type { Puts } from "./small-puts.js";
@@ -92,7 +92,7 @@ export async function* measure(system: System<Puts>, plan: Plan): AsyncIterable<
     restartsMs.push(performance.now() - restartBegun);
     await system.rest();
   }
-  yield ["restart from a snapshot", inSeconds(percentile(restartsMs, 0.5))];
+  yield ["restart from a snapshot", inSeconds(median(restartsMs))];
   yield ["resident bytes a key, after the restart", perKey(residentOf(pid))];
   const found = (await system.contents()).keys;
   if (found !== keys) throw new Error(`the store has ${found} keys after the restart, instead of ${keys}`);

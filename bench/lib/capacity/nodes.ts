@@ -5,10 +5,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Child } from "../../../tools/launcher/index.js";
-import { Nodes, type ArgumentsOf } from "../nodes.js";
+import { Nodes, PROBE, type ArgumentsOf } from "../nodes.js";
 import { PROGRAM } from "../package.js";
 
-const PROBE = new URL("../probe.js", import.meta.url).href;
 const POLL_MS = 20;
 export const REST_MS = 3000;
 export const SLOW_CALL = { timeoutMs: 1_800_000 };

@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 
 import type * as Server from "../../../server/index.js";
 import { ADAPTERS } from "./adapters.js";
-import { grouped, percentile, rateOf, type Rate } from "../figures.js";
+import { describeRatios, grouped, median, rateOf, type Rate } from "../figures.js";
 import { putAll } from "../fill.js";
 import { Records, WORKLOADS, type RecordStore, type WorkloadName } from "../ycsb.js";
 
@@ -31,11 +31,10 @@ async function compare(loads: readonly (() => Promise<unknown>)[], { callers, ro
   const p99Ms = sides.map(({ rates }) => rates.map((rate) => rate.p99Ms));
   const [own = [], other = []] = perSecond;
   const ratios = own.map((rate, round) => rate / (other[round] ?? NaN));
-  const ratioAt = (part: number): string => percentile(ratios, part).toFixed(2);
   return [
-    `${ratioAt(0.5)} (${ratioAt(0.1)} to ${ratioAt(0.9)})`,
-    perSecond.map((values) => grouped(percentile(values, 0.5))).join(" / "),
-    p99Ms.map((values) => percentile(values, 0.5).toFixed(1)).join(" / "),
+    describeRatios(ratios),
+    perSecond.map((values) => grouped(median(values))).join(" / "),
+    p99Ms.map((values) => median(values).toFixed(1)).join(" / "),
   ];
 }
 

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { keyOf, KEYS, OPEN } from "./embedded.js";
-import { grouped, percentile } from "../figures.js";
+import { grouped, median } from "../figures.js";
 import type { Kind, Load, Measured } from "./shared-worker.js";
 
 const WORKER = new URL("./shared-worker.js", import.meta.url);
@@ -146,8 +146,7 @@ export async function compareShared(
     const pairs: { own: number; other: number }[] = [];
     for (let round = 0; round <= times * rounds; round++) pairs.push({ own: await own(), other: await other() });
     // The first round warms up.
-    const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number =>
-      percentile(pairs.slice(1).map(pick), 0.5);
+    const medianOf = (pick: (pair: (typeof pairs)[number]) => number): number => median(pairs.slice(1).map(pick));
     const figures = [medianOf((pair) => pair.own), medianOf((pair) => pair.other)].map((figure) => grouped(figure));
     rows.push([title, ...figures, medianOf((pair) => pair.own / pair.other).toFixed(2)]);
   };

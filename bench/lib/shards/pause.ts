@@ -1,13 +1,15 @@
 // The part "pause" of the benchmark `shards`: the longest wait of clients that write to a shard without a break while
 // it moves between two clusters.
 
+import { setTimeout as sleep } from "node:timers/promises";
+
 import type { Clerk } from "../../../kvraft/index.js";
 import { shardOf } from "../../../shards/index.js";
 import { DEFAULT_SHARDS } from "../../../shards/internal.js";
-import { grouped, markdownTable, percentile } from "../figures.js";
-import { addressesOf, startNodes } from "./clusters.js";
+import { grouped, markdownTable, median } from "../figures.js";
+import { MB } from "../goals.js";
+import { addressesOf, startNodes } from "../nodes.js";
 
-const MB = 1_000_000;
 const SHAPES = [
   { megabytes: 1, valueBytes: 1000, writers: 8 },
   { megabytes: 50, valueBytes: 1000, writers: 8 },
@@ -20,8 +22,7 @@ const SETTLE_MS_PER_MB = 60;
 
 type Shape = (typeof SHAPES)[number];
 
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
-const median = (values: readonly number[]): string => grouped(percentile([...values], 0.5));
+const medianCell = (values: readonly number[]): string => grouped(median(values));
 
 /** `scale` multiplies the size of each shard. */
 export async function measurePause(folder: string, rounds: number, scale: number): Promise<string> {
@@ -55,11 +56,11 @@ export async function measurePause(folder: string, rounds: number, scale: number
     rows.push([
       `${megabytes} MB of ${grouped(valueBytes)} bytes each`,
       String(writers),
-      median(moves.map(({ puts, elapsedMs }) => (1000 * puts) / elapsedMs)),
-      median(moves.map(({ elapsedMs }) => elapsedMs)),
-      median(pauses),
+      medianCell(moves.map(({ puts, elapsedMs }) => (1000 * puts) / elapsedMs)),
+      medianCell(moves.map(({ elapsedMs }) => elapsedMs)),
+      medianCell(pauses),
       grouped(Math.max(...pauses)),
-      median(controls.map(({ longestMs }) => longestMs)),
+      medianCell(controls.map(({ longestMs }) => longestMs)),
     ]);
     await clerk.deleteRange(prefix);
   }

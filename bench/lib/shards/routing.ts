@@ -2,9 +2,8 @@
 // the shard map and all 64 shards. The two take turns, and the median of the pairs' ratios counts.
 
 import type { Clerk } from "../../../kvraft/index.js";
-import { grouped, markdownTable, ownCpuMicros, percentile, rateOf } from "../figures.js";
-import type { Nodes } from "../nodes.js";
-import { addressesOf, startNodes } from "./clusters.js";
+import { grouped, markdownTable, median, ownCpuMicros, rateOf } from "../figures.js";
+import { addressesOf, startNodes, type Nodes } from "../nodes.js";
 
 const KEYS = Array.from({ length: 10_000 }, (_, i) => `user:${i}`);
 const VALUE = "x".repeat(100);
@@ -58,7 +57,6 @@ export async function measureRouting(folder: string, rounds: number): Promise<st
       const second = await turn(isPlainFirst ? sharded : plain, mix, clients);
       if (round >= 0) pairs.push(isPlainFirst ? ([first, second] as const) : ([second, first] as const));
     }
-    const median = (values: number[]): number => percentile(values, 0.5);
     rows.push([
       `${mix}, ${clients} ${clients === 1 ? "client" : "clients"}`,
       grouped(median(pairs.map(([a]) => a.perSecond))),
