@@ -312,8 +312,11 @@ describe("the error of a transaction", () => {
       };
       for (const timeoutMs of timeouts) {
         const [error] = await errorsOf([clerk.transaction(copy, { timeoutMs })]);
-        // An attempt takes 15 to 20 ms, so the shortest timeouts leave no time for a second one.
-        const cause = timeoutMs < 30 ? "One attempt took .* after another writer" : "Other writers";
+        // An attempt takes 15 to 20 ms, and is blamed if it takes over half of the timeout. In between, the seed
+        // decides.
+        const tookMs = Number(/One attempt took (\d+) ms/.exec(error?.message)?.[1]);
+        const isSlow = timeoutMs < 30 || (timeoutMs <= 40 && 2 * tookMs >= timeoutMs - 1);
+        const cause = isSlow ? "One attempt took .* after another writer" : "Other writers";
         expect(error?.message).toMatch(new RegExp(`within ${timeoutMs} ms. ${cause} changed ${place}`));
         expect(error?.message).not.toContain("incrementOnCommit");
       }
