@@ -83,8 +83,8 @@ async function round({ programs, pids }: Side, load: Load, hasDueBacklog: boolea
     await sleep(POLL_MS);
     count = (await done()) - doneBefore;
   }
-  const tookMs = performance.now() - startMs;
   await Promise.all([adding, ...(hasDueBacklog ? [callWorkers("stop")] : [])]);
+  const tookMs = performance.now() - startMs;
   const cpuMs = (cpuMsOf(pids) ?? NaN) - cpuBeforeMs;
   await callWorkers("stop");
   return [(count * 1000) / tookMs, (cpuMs * 1000) / count];
