@@ -260,6 +260,22 @@ describe("kvraft in a program", () => {
     });
   });
 
+  test("a worker of kvraft/queue runs tasks in virtual time, and closes on a signal", async () => {
+    const file = writeProgram(`import { connect } from "kvraft/server"; import { openQueue } from "kvraft/queue";
+      const client = connect();
+      const mail = openQueue(client.clerk, "mail");
+      const worker = mail.work(({ data }) => console.log(data));
+      await mail.add("later", { delayMs: 60_000 });
+      await mail.add("now");
+      process.on("SIGTERM", () => worker.close().then(() => client.close()));`);
+    await simulateStore({}, async (cluster) => {
+      const machine = cluster.run(file);
+      await sleep(61_000);
+      machine.kill("SIGTERM");
+      expect([await machine.exited(), machine.output]).toEqual([0, "now\nlater\n"]);
+    });
+  });
+
   test("openStore is in memory, and in virtual time", async () => {
     const program = `import { openStore } from "kvraft/server"; const kv = await openStore();
       console.log(await kv.increment("boots")); await kv.put("a", "1", { ttlMs: 5000 });
