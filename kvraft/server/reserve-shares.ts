@@ -6,7 +6,7 @@
 
 import { addsData, stepsIn } from "../command-table.js";
 import { isInQueue, isQueueKey, JOBS, OpAt, OpKind, PutForAt, TransactionAt } from "../commands.js";
-import { QUEUE_TASKS, QUEUE_WORKERS, type TransactionOp, type WriteOp } from "../commands.js";
+import { leaseOfPut, QUEUE_TASKS, QUEUE_WORKERS, ttlOfPut, type TransactionOp, type WriteOp } from "../commands.js";
 import { branchesOf, StepKind, type EtcdStep } from "../etcd-commands.js";
 import type { TransactionWrite } from "../store/transactions.js";
 
@@ -22,8 +22,11 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
     case OpKind.grant:
     case OpKind.etcdGrant:
       return ReserveShare.lease;
-    case OpKind.put:
-      return shareOfKey(op[OpAt.key]);
+    case OpKind.put: {
+      const key = op[OpAt.key];
+      const isOnSharedLease = Boolean(leaseOfPut(op)) && ttlOfPut(op) === undefined;
+      return isOnSharedLease && isInPart(key, QUEUE_WORKERS) ? ReserveShare.lease : shareOfKey(key);
+    }
     case OpKind.putFor: {
       const key = op[PutForAt.key];
       const queue = op[PutForAt.queue];
@@ -42,19 +45,27 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
 }
 
 /**
- * A work queue's transactions are known by their conditions. Those on a worker's key write claims or move tasks, and
- * need little room for a short time. One on a task's key is a `finish`, which has a program's own writes too.
+ * A work queue's own transactions have a condition on a worker's key, and write only other keys of that queue. They
+ * need little room, for a short time. One that first deletes a task is a `finish`, which has a program's writes too.
  */
 function shareOfTransaction(op: TransactionWrite): number | undefined {
-  const share = lowest(stepsIn(op).map(reserveShareOf));
+  const steps = stepsIn(op);
+  const share = lowest(steps.map(reserveShareOf));
   if (share === undefined) return undefined;
-  const conditions = op[TransactionAt.conditions];
-  if (conditions.some(([key]) => key.includes(QUEUE_WORKERS))) return ReserveShare.job;
-  return conditions.some(([key]) => key.includes(QUEUE_TASKS)) ? ReserveShare.finish : share;
+
+  const [worker] = op[TransactionAt.conditions].find(([key]) => isInPart(key, QUEUE_WORKERS)) ?? [];
+  const isOwn = ([, key]: TransactionOp): boolean => key !== worker && key.includes("/.");
+  if (worker !== undefined && steps.every(isOwn)) return ReserveShare.job;
+  const [kind, key] = steps[0] as TransactionOp;
+  return kind === OpKind.delete && isInPart(key, QUEUE_TASKS) ? ReserveShare.finish : share;
+}
+
+/** No part of a queue's name begins with a dot, so a task's id cannot pass for a part. */
+function isInPart(key: string, part: string): boolean {
+  return key.startsWith(part, key.indexOf("/."));
 }
 
 function shareOfKey(key: string): number {
-  if (key.includes(QUEUE_WORKERS)) return ReserveShare.lease;
   return key.startsWith(JOBS) && JOB_KEY.test(key) ? ReserveShare.job : ReserveShare.ordinary;
 }
 
