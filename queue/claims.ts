@@ -6,8 +6,11 @@ import type { CallOptions } from "../runtime/index.js";
 import type { QueueContext } from "./context.js";
 import { LANES, stateOf, type StoredTask } from "./layout.js";
 
-/** The name of the claim with which a worker records that it runs one task alone; see takeover.ts. */
-export const ALONE = "alone";
+/** A worker leaves these *notes* among its claims, in the same form, for its takeover (takeover.ts). */
+export const ALONE = ".alone";
+export const CLOSING = ".closing";
+
+export const isNote = (key: string): boolean => key.endsWith(ALONE) || key.endsWith(CLOSING);
 
 /** The tasks that a worker was given at once. */
 export interface Claim {

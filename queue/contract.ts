@@ -70,7 +70,10 @@ export interface Task<T> {
 export interface WorkOptions {
   /** How many tasks the worker runs at a time, up to 10,000. Default: 1. */
   readonly concurrency?: number | undefined;
-  /** A task becomes a dead letter when its handler has thrown this many times. It may be Infinity. Default: 5. */
+  /**
+   * A task becomes a dead letter when its handler has thrown this many times, other than for a full store. It may be
+   * Infinity. Default: 5.
+   */
   readonly attempts?: number | undefined;
   /**
    * The delay after a task's first failure, which doubles with each further one, up to an hour. Or a function that
@@ -84,7 +87,7 @@ export interface WorkOptions {
    * on, unless no retry can help, as after a failed disk. Without `onError`, the first error of each kind is a process
    * warning.
    */
-  readonly onError?: ((error: unknown, task?: Pick<Task<unknown>, "id" | "attempt">) => void) | undefined;
+  readonly onError?: ((error: unknown, task?: Pick<Task<unknown>, "id" | "attempt">) => unknown) | undefined;
 }
 
 /** A running worker, returned by `Queue.work`. Closing its Clerk ends it too, without waiting for its tasks. */

@@ -10,7 +10,7 @@
 
 import { codeOf, type Comparison, type Lease, type TxnOp } from "../kvraft/internal.js";
 import { afterMicrotasks, alarmIn, onAbort, timeOfDay } from "../runtime/index.js";
-import { ALONE, readClaims, type Claim } from "./claims.js";
+import { isNote, readClaims, type Claim } from "./claims.js";
 import { untilAborted, type WorkerContext } from "./context.js";
 import { Head } from "./head.js";
 import type { Lane } from "./layout.js";
@@ -86,8 +86,7 @@ export class Dispatcher {
     for (const claim of claims) {
       // A worker whose key is gone must be in the roster too, so that it gets its takeover.
       this.#roster.setConcurrency(claim.worker, 0);
-      // The task that runs alone is in an ordinary claim too.
-      if (!claim.key.endsWith(`/${ALONE}`)) this.#roster.restore(claim);
+      if (!isNote(claim.key)) this.#roster.restore(claim);
     }
 
     this.#followWorkers().catch(this.#fail);

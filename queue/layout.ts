@@ -6,6 +6,7 @@
 //     NAME/.ids/ID                empty, with a TTL
 //     NAME/.workers/WORKER        the worker's concurrency, on its lease; 0 while it closes
 //     NAME/.claims/WORKER/CLAIM   a JSON list of the tasks that the worker was given at once, as "ready/TASK"
+//     NAME/.claims/WORKER/.NOTE   the worker's notes; see takeover.ts
 //     NAME/.dispatcher            the dispatching worker, on its lease
 //
 //     TASK = TIME-UNIQUE/MOVES.ATTEMPT.FAILURES.LOSSES/ID

@@ -1,6 +1,6 @@
 // Reports a worker's errors to the program, through `onError` or in warnings, and retries after those of the store.
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 import { codeOf, isFatal } from "../kvraft/internal.js";
 import { Backoff, visibleJson, type Runtime } from "../runtime/index.js";
@@ -17,9 +17,12 @@ export function isClosed(error: unknown): boolean {
 
 /** Returns the text of anything that a handler has thrown. */
 export function textOf(error: unknown): string {
-  return error instanceof Error || typeof error !== "object"
-    ? String(error)
-    : inspect(error, { breakLength: Infinity });
+  const isPlain = typeof error === "object" && !types.isNativeError(error) && !(error instanceof Error);
+  try {
+    return isPlain ? inspect(error, { breakLength: Infinity }) : String(error);
+  } catch {
+    return "an error that cannot be converted to text";
+  }
 }
 
 export class Reporter {
@@ -41,8 +44,12 @@ export class Reporter {
       const what = task === undefined ? `an error ${codeOf(error)}`.trim() : "a failed task";
       return this.#warnOnce(`${what}; pass onError to work to see them all`, error);
     }
+    void this.#notify(error, task && { id: idOf(task), attempt: task.attempt });
+  }
+
+  async #notify(error: unknown, task: { id: string; attempt: number } | undefined): Promise<void> {
     try {
-      this.#onError(error, task && { id: idOf(task), attempt: task.attempt });
+      await this.#onError?.(error, task);
     } catch (thrown) {
       this.#warnOnce("an error in its onError", thrown);
     }

@@ -1,9 +1,9 @@
 // Runs the tasks of one shift (shift.ts), and stores their outcomes. scheduler.ts decides when.
 
-import { LeaseEndedError, type Comparison, type TxnOp, type TxnResult } from "../kvraft/internal.js";
+import { codeOf, LeaseEndedError, type Comparison, type TxnOp, type TxnResult } from "../kvraft/internal.js";
 import { timeOfDay, withDeadline, type CallOptions } from "../runtime/index.js";
 import { Attempt } from "./attempt.js";
-import { ALONE, readClaims, readTasks } from "./claims.js";
+import { ALONE, CLOSING, readClaims, readTasks } from "./claims.js";
 import { untilAborted, type WorkerContext } from "./context.js";
 import { Deletes } from "./deletes.js";
 import type { StoredTask } from "./layout.js";
@@ -11,6 +11,8 @@ import { Mover } from "./moves.js";
 import { checkDelay, DEFAULT_BACKOFF_MS } from "./options.js";
 import { textOf } from "./reporter.js";
 import { isSuspect } from "./takeover.js";
+
+const MAX_FULL_WAIT_MS = 60_000;
 
 export class Runner {
   /** Aborts when the shift has no right to its tasks any more. */
@@ -21,8 +23,8 @@ export class Runner {
   readonly #call: CallOptions;
   readonly #mover: Mover;
   readonly #deletes: Deletes;
-  /** The tasks that have started, by key, until their outcomes are stored. */
-  readonly #started = new Map<string, Attempt>();
+  /** The tasks that have started, until their outcomes are stored. */
+  readonly #started = new Set<string>();
   #onIdle: (() => void) | undefined;
 
   constructor(context: WorkerContext, worker: string, lost: AbortSignal) {
@@ -35,11 +37,6 @@ export class Runner {
     this.#deletes = new Deletes(context.runtime.clock, (ops) => this.#write([], ops));
   }
 
-  /** The number of started tasks whose keys are still there. A handler may go on after `finish`. */
-  get unfinished(): number {
-    return [...this.#started.values()].filter(({ isFinished }) => !isFinished).length;
-  }
-
   read(claimed: string[]): Promise<StoredTask[]> {
     return this.#retry(() => readTasks(this.#context, claimed, this.#call));
   }
@@ -47,8 +44,8 @@ export class Runner {
   async run(task: StoredTask): Promise<void> {
     const { kv, settings, reporter } = this.#context;
     const attempt = new Attempt(kv, task, this.lost);
-    this.#started.set(task.key, attempt);
-    if (isSuspect(task.state)) await this.#recordAlone(task);
+    this.#started.add(task.key);
+    if (isSuspect(task.state)) await this.#writeNote(ALONE, [task.key]);
 
     this.lost.throwIfAborted();
     const failure = await attempt.run(settings.handler);
@@ -61,19 +58,27 @@ export class Runner {
     if (this.#started.size === 0) this.#onIdle?.();
   }
 
-  async #recordAlone({ key }: StoredTask): Promise<void> {
-    const claim = this.#context.keys.encodeClaim([key]);
-    const { ok } = await this.#write([this.#isRegistered], [["put", this.#claimsPrefix + ALONE, claim]]);
+  async #writeNote(name: string, tasks: readonly string[]): Promise<void> {
+    const note: TxnOp = ["put", this.#claimsPrefix + name, this.#context.keys.encodeClaim(tasks)];
+    const { ok } = await this.#write([this.#isRegistered], [note]);
     if (!ok) throw new LeaseEndedError("work");
+  }
+
+  /** Notes that no suspect runs alone any more. */
+  endTurn(): Promise<void> {
+    return this.#writeNote(ALONE, []);
   }
 
   #storeFailure(task: StoredTask, error: unknown): Promise<void> {
     const { settings, runtime } = this.#context;
-    const failures = task.state.failures + 1;
-    if (failures >= settings.attempts) return this.#retry(() => this.#mover.bury(task, textOf(error)));
+    const { attempt } = task.state;
+    // A full store is not the task's fault, and would turn a whole backlog into dead letters.
+    const isStoreFull = ["STORE_FULL", "DISK_FULL"].includes(codeOf(error));
+    const failures = task.state.failures + (isStoreFull ? 0 : 1);
+    if (!isStoreFull && failures >= settings.attempts) return this.#retry(() => this.#mover.bury(task, textOf(error)));
 
-    const timeMs = timeOfDay(runtime) + this.#backoffMs(failures);
-    const changes = { timeMs, failures, attempt: task.state.attempt + 1, losses: 0 };
+    const delayMs = isStoreFull ? Math.min(attempt * DEFAULT_BACKOFF_MS, MAX_FULL_WAIT_MS) : this.#backoffMs(failures);
+    const changes = { timeMs: timeOfDay(runtime) + delayMs, failures, attempt: attempt + 1, losses: 0 };
     return this.#retry(() => this.#mover.requeue(task, "delayed", changes));
   }
 
@@ -98,8 +103,9 @@ export class Runner {
    */
   async drain(): Promise<void> {
     const { kv, runtime } = this.#context;
+    await this.#writeNote(CLOSING, []);
     const claims = await this.#retry(() => readClaims(this.#context, this.#claimsPrefix, this.#call));
-    const unstarted = claims.flatMap(({ tasks }) => [...tasks]).filter((key) => !this.#started.has(key));
+    const unstarted = [...new Set(claims.flatMap(({ tasks }) => [...tasks]))].filter((key) => !this.#started.has(key));
     await this.giveBack(await this.read(unstarted));
 
     if (this.#started.size > 0) {

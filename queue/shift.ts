@@ -4,7 +4,7 @@
 
 import { checkOnRead, codeOf, type HeldLock, type Lease } from "../kvraft/internal.js";
 import { onAbort } from "../runtime/index.js";
-import { ALONE } from "./claims.js";
+import { isNote } from "./claims.js";
 import { untilAborted, type WorkerContext } from "./context.js";
 import { Dispatcher } from "./dispatcher.js";
 import { Runner } from "./runner.js";
@@ -75,7 +75,7 @@ export class Shift {
     const scheduler = new Scheduler(this.#context, this.#runner, this.#leaving.signal);
     for await (const { changes } of kv.follow(prefix, { signal: this.#leaving.signal })) {
       for (const change of changes) {
-        if (change.type === "delete" || change.key === prefix + ALONE) continue;
+        if (change.type === "delete" || isNote(change.key)) continue;
         scheduler.run(keys.decodeClaim(change.entry.value)).catch(this.end);
       }
     }

@@ -24,12 +24,14 @@ export class QueueWorker implements Worker {
   }
 
   async #work(): Promise<void> {
-    const { reporter, closing } = this.#context;
+    const { reporter, closing, slots, settings } = this.#context;
     try {
       await reporter.retry(closing, () => this.#workOneShift());
     } catch (error) {
       if (!closing.aborted && !isClosed(error)) reporter.report(error);
     }
+    // A handler may still run although its lease has ended.
+    await slots.run(settings.concurrency, () => {});
   }
 
   async #workOneShift(): Promise<void> {

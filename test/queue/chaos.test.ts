@@ -88,7 +88,7 @@ test.for([
         expect(alive.filter((n) => !usesFinish(n) && !oracle.succeeded.has(n))).toEqual([]);
         const effects = (await kv.list("t/effects/")).entries.map(({ key, value }) => `${key}=${String(value)}`);
         expect(new Set(effects)).toEqual(new Set(alive.filter(usesFinish).map((n) => `t/effects/${n}=1`)));
-        expect((await kv.list(`${NAME}/.claims/`)).entries.filter(({ key }) => !key.endsWith("/alone"))).toEqual([]);
+        expect((await kv.list(`${NAME}/.claims/`)).entries.filter(({ key }) => !key.endsWith("/.alone"))).toEqual([]);
       },
       { seeds: byDepth(4, 60), signal },
     ),

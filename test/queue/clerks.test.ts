@@ -1,6 +1,8 @@
 // @module-tag slow
 // The queue on each kind of Clerk.
 
+import { once } from "node:events";
+
 import { expect } from "vitest";
 
 import { incrementOnCommit } from "../../kvraft/index.js";
@@ -46,7 +48,7 @@ onEveryClerk("closing the Clerk ends its worker quietly, and aborts the running 
   await queue.add("long");
   let onStart;
   const started = new Promise<AbortSignal>((resolve) => (onStart = resolve));
-  const worker = queue.work(({ signal }) => new Promise(() => onStart(signal)));
+  const worker = queue.work(({ signal }) => (onStart(signal), once(signal, "abort")));
   const signal = await started;
 
   await kv.close();

@@ -56,3 +56,18 @@ describe.each([
     expect(await ran).toBe("due");
   });
 });
+
+test("with synchronous advances, a retry is due once counts shows it", async () => {
+  await using kv = await openStore();
+  const queue = openQueue(kv, NAME);
+  const attempts = [];
+  await using _worker = queue.work(
+    ({ attempt }) => attempts.push(attempt) > 1 || Promise.reject(new Error("no")),
+    QUIET,
+  );
+  await queue.add(1);
+  while ((await queue.counts()).delayed === 0);
+  vi.advanceTimersByTime(1000);
+  while (attempts.length < 2) await queue.counts();
+  expect(attempts).toEqual([1, 2]);
+});

@@ -40,7 +40,13 @@ async function follow(recipe: string, name: string, tasks: object[], forMs = 20_
     const clerk = cluster.clerk();
     const mail = openQueue(clerk, "acme/mail");
     if (!code.includes("send")) mail.work(send);
-    await run(forMs === 20_000 ? code : code.replace("86_400_000", "10_000"), { openQueue, kv: clerk, mail, send });
+    await run(forMs === 20_000 ? code : code.replace("86_400_000", "10_000"), {
+      openQueue,
+      kv: clerk,
+      mail,
+      send,
+      sleep: (ms) => sleep(ms),
+    });
     await Promise.all(tasks.map((task) => openQueue(kv, name).add(task)));
     await sleep(forMs);
   });

@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 
 import { openQueue } from "../../queue/index.js";
 import { openStore } from "../../server/index.js";
+import { until } from "../harness/waiting.js";
 import { ascending, deadLettersOf, EMPTY, NAME, QUIET, range, untilDrained } from "./story.js";
 
 /** Adds tasks until the store refuses one, and returns their number. */
@@ -53,15 +54,30 @@ test("a worker whose claims would not fit into the reserve takes fewer tasks at 
   expect(done).toBe(count);
 });
 
-test("a finish that grows a full store fails, and leaves room for locks", async () => {
+test("a finish that grows a full store leaves room for locks, and waits for room without using up its attempts", async () => {
   await using kv = await openStore({ maxKeys: 300 });
   const queue = openQueue(kv, NAME);
   await fill(queue);
-  const handler = ({ id, finish }) => finish((tx) => range(3).forEach((i) => tx.put(`t/${id}/${i}`, "")));
-  await using _worker = queue.work(handler, { concurrency: 8, attempts: 1, ...QUIET });
-  await untilDrained(queue, { sleep });
-  expect((await deadLettersOf(queue))[0].error).toContain("StoreFullError");
+  const handler = ({ id, finish }) => finish((tx) => range(3).forEach((i) => tx.put(`t/made/${id}/${i}`, "")));
+  const codes = [];
+  await using _worker = queue.work(handler, { concurrency: 8, attempts: 1, onError: ({ code }) => codes.push(code) });
+  await until(60_000, "tasks are refused", () => codes.length > 50);
   await kv.withLock("cleanup", () => {});
+  expect([new Set(codes), (await queue.counts()).dead]).toEqual([new Set(["STORE_FULL"]), 0]);
+});
+
+test("an id or a key that looks like a worker's gets no part of the reserve", async () => {
+  await using kv = await openStore({ maxKeys: 20 });
+  const queue = openQueue(kv, NAME);
+  await fill(queue);
+  const key = "sessions/.workers/x";
+  const writes = [
+    ...["a/.workers/b", ".tasks/b"].map((id) => queue.add(1, { id })),
+    kv.put(key, ""),
+    kv.put(key, "", { ttlMs: 1000 }),
+    kv.transaction(async (tx) => tx.put(key, await tx.get(key))),
+  ];
+  expect((await Promise.allSettled(writes)).map(({ reason }) => reason?.code)).toEqual(writes.map(() => "STORE_FULL"));
 });
 
 test("a task of the largest size that the store takes is retried and buried, at any concurrency", async () => {

@@ -206,7 +206,7 @@ test("a task that is only ever given to dead workers does not become a dead lett
 test("a suspect that waits for a handler which hangs holds the others up for ten seconds", () =>
   queueStory(async ({ kv, queue, spawn, sleep }) => {
     const runs = [];
-    spawn(({ data }) => (runs.push(data), data === "quick" || forever()), { concurrency: 4 });
+    spawn(({ data }) => (runs.push(data), data !== "hangs" || forever()), { concurrency: 4 });
     await queue.add("hangs");
     await sleep(1000);
     await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2/`, '"suspect"');
@@ -214,7 +214,7 @@ test("a suspect that waits for a handler which hangs holds the others up for ten
     await sleep(9000);
     expect(runs).toEqual(["hangs"]);
     await sleep(2000);
-    expect(runs.toSorted()).toEqual(["hangs", "quick", "suspect"]);
+    expect(runs).toEqual(["hangs", "suspect", "quick"]);
   }));
 
 test("a suspect that hangs holds the others up for ten seconds", () =>
@@ -227,4 +227,30 @@ test("a suspect that hangs holds the others up for ten seconds", () =>
     expect(runs).toEqual(["suspect"]);
     await sleep(2000);
     expect(runs).toEqual(["suspect", "quick"]);
+  }));
+
+test("suspects that hang each get a turn, and are not blamed for the crashes after it", () =>
+  queueStory(async ({ kv, queue, spawn, sleep }) => {
+    // Each has been lost alone once already.
+    for (const n of range(2)) await kv.put(`${NAME}/.tasks/ready/00000000000001-${n}/0.3.0.3/`, String(n));
+    const runs = [];
+    const program = spawn(({ data }) => (runs.push(data), forever()), { concurrency: 4, ttlMs: 2000 });
+    await sleep(22_000);
+    expect(runs).toEqual([0, 1]);
+    program.crash();
+    spawn(() => {});
+    await sleep(6000);
+    expect(await queue.counts()).toEqual(EMPTY);
+  }));
+
+test("a task that takes a minute to kill its process is buried too", () =>
+  queueStory(async ({ queue, spawn, sleep }) => {
+    await queue.add("slow killer");
+    const kill = () => new Promise(() => setTimeout(() => program.crash(), 60_000));
+    const program = spawn(kill, { ttlMs: 2000 });
+    for (const _ of range(50)) {
+      await sleep(10_000);
+      if (!program.isOn) program.start();
+    }
+    expect(await deadLettersOf(queue)).toMatchObject([{ data: "slow killer", attempt: 7 }]);
   }));

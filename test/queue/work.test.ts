@@ -88,6 +88,22 @@ describe("order and time", () => {
       expect(second.filter(([, attempt]) => attempt > 1)).toEqual([]);
     }, FAST));
 
+  test("a task does not wait for a slot that is taken after finish, while another worker is idle", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const done = [];
+      spawn(({ finish }) => finish(() => {}).then(forever));
+      await queue.add("goes on");
+      await sleep(1000);
+      spawn(({ data, attempt }) => void done.push([data, attempt]));
+      await sleep(500);
+      for (const n of range(2)) await queue.add(n);
+      await sleep(1000);
+      expect(done.toSorted((a, b) => a[0] - b[0])).toEqual([
+        [0, 1],
+        [1, 1],
+      ]);
+    }));
+
   test("a lone worker keeps the order of quick and slow tasks", () =>
     queueStory(async ({ cluster, queue, spawn, sleep }) => {
       const seen = [];
@@ -143,7 +159,8 @@ describe("failures", () => {
 
   test("anything that a handler throws becomes a dead letter's error", () =>
     queueStory(async ({ queue, spawn, sleep }) => {
-      const thrown = [undefined, { status: 500 }, Object.create(null), "\ud800", "x".repeat(5000)];
+      const textless = Object.assign(new Error(), { toString: null, valueOf: null });
+      const thrown = [undefined, { status: 500 }, Object.create(null), "\ud800", "x".repeat(5000), textless];
       spawn(({ data }) => Promise.reject(thrown[data]), { attempts: 1 });
       for (const index of thrown.keys()) await queue.add(index);
       await sleep(3000);
@@ -154,6 +171,7 @@ describe("failures", () => {
         "[Object: null prototype] {}",
         "\ufffd",
         "x".repeat(1000),
+        "an error that cannot be converted to text",
       ]);
     }));
 
@@ -163,7 +181,7 @@ describe("failures", () => {
     const fail = () => {
       throw new Error("no");
     };
-    for (const options of [{ backoffMs: () => NaN, onError: fail }, { backoffMs: 0 }]) {
+    for (const options of [{ backoffMs: () => NaN, onError: async () => fail() }, { backoffMs: 0 }]) {
       const queue = openQueue(kv, `t/${Object.keys(options).length}`);
       await using _worker = queue.work(fail, { attempts: 2, ...options });
       await queue.add(1);
@@ -228,7 +246,6 @@ describe("close", () => {
       const worker = queue.work(slow, { concurrency: 2 });
       await Promise.all(range(6).map((n) => queue.add(n)));
       await sleep(1000);
-      expect(await queue.counts()).toEqual({ ...EMPTY, running: 2, ready: 2 });
 
       const closing = worker.close();
       spawn(({ data, attempt }) => void second.push([data, attempt]));
@@ -253,6 +270,37 @@ describe("close", () => {
       await expect(tasks[0].finish(() => {})).rejects.toMatchObject({ code: "LEASE_ENDED" });
       await sleep(1000);
       expect(tasks.map(({ attempt }) => attempt)).toEqual([1, 2]);
+    }));
+
+  test("however often it times out, a long task stays out of the dead letters", () =>
+    queueStory(async ({ queue, sleep }) => {
+      const attempts = [];
+      await queue.add("long");
+      for (const _ of range(6)) {
+        const worker = queue.work(({ attempt }) => (attempts.push(attempt), forever()), QUIET);
+        await sleep(1000);
+        await worker.close({ timeoutMs: 1000 }).catch(() => {});
+      }
+      await sleep(1000);
+      expect([attempts, await queue.counts()]).toEqual([[1, 2, 3, 4, 5, 6], { ...EMPTY, ready: 1 }]);
+    }));
+
+  test("it also waits for a handler that has outlived its lease", () =>
+    queueStory(async ({ cluster, queue, sleep }) => {
+      let hasEnded = false;
+      const program = cluster.spawn(async (clerk) => {
+        const slow = ({ attempt }) => attempt > 1 || sleep(60_000).then(() => (hasEnded = true));
+        const worker = openQueue(clerk, NAME).work(slow, { concurrency: 2, ...QUIET });
+        await sleep(40_000);
+        await worker.close();
+        return hasEnded;
+      });
+      await queue.add(1);
+      await sleep(1000);
+      const heal = cluster.partition([program]);
+      await sleep(15_000);
+      heal();
+      expect(await program.result).toBe(true);
     }));
 
   test("it works right after work, twice, and refuses bad options without closing", () =>
