@@ -140,6 +140,22 @@ test.each([
   expect(errors).toEqual([]);
 });
 
+test("a reload keeps a fork while the original is shown, but not a fork that was closed", async () => {
+  const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+  await server(page, /leader/).waitFor();
+  await press(page, "t");
+  await forkByCrash(page);
+  await press(page, "t");
+  const original = await timelineOf(page);
+  expect(original.join()).toContain("Show fork");
+  await expect.poll(() => hashOf(page)).toContain("shown=original");
+  await page.reload();
+  await expect.poll(() => timelineOf(page)).toEqual(original);
+
+  await page.getByRole("button", { name: "Back to the original" }).click();
+  await expect.poll(() => hashOf(page)).not.toMatch(/fork=|shown=/);
+});
+
 test("a fork survives although the live picture has played beyond its end", async () => {
   const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
   await server(page, /leader/).waitFor();

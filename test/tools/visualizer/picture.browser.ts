@@ -44,6 +44,29 @@ test("an entry shows all its writes in full, and the stores show all keys", asyn
   expect(cutOff).toEqual([]);
 });
 
+test("an entry shows quotes and backslashes as the stores do", async () => {
+  const { page } = await chromium.open(html, `${RUN}&ms=3500&${doing(putting('a "b', "c"), putting("d", 'e"\\'))}`);
+  await server(page, /leader/).waitFor();
+  expect((await labelsOf(page)).join(" ")).toContain('a "b=c d=e"\\');
+});
+
+test("a fork's panel dates the divergence at the change, and a fork of the fork keeps the cursor", async () => {
+  const { page } = await chromium.open(html, `${RUN}&ms=3500`);
+  await server(page, /leader/).waitFor();
+  await press(page, "t");
+  await forkByCrash(page);
+  const [changed, diverged] = (await page.locator("#compare").innerText()).match(/at [\d.]+ s/g) ?? [];
+  expect(diverged).toBe(changed);
+
+  await press(page, "e");
+  const cursor = page.locator("#details small");
+  const elected = await cursor.innerText();
+  await forkByCrash(page);
+  await drawn(page);
+  expect(await page.locator("#compare .change").count()).toBe(2);
+  expect(await cursor.innerText()).toBe(elected);
+});
+
 test("both views say how many keys they leave out", async () => {
   const writes = Array.from({ length: 45 }, (_, i) => putting(`k${i}`, "1"));
   const { page } = await chromium.open(html, `${RUN}&ms=3500&${doing(...writes)}`);

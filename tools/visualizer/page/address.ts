@@ -25,6 +25,8 @@ export interface Address {
   readonly length?: number | undefined;
   /** The changes that make a fork of the run. */
   readonly changes?: readonly Change[] | undefined;
+  /** "original" if the user has switched from the fork to the original run. */
+  readonly shown?: string | undefined;
 }
 
 export type Lessons = Readonly<Record<string, Lesson>>;
@@ -76,6 +78,7 @@ export function readAddress(hash: string, lessons: Lessons, recorded?: Source): 
     seq: numberOf(parts, "seq"),
     length: numberOf(parts, "length"),
     changes: unpack(parts.get("fork")) as Change[] | undefined,
+    shown: parts.get("shown") ?? undefined,
   };
 }
 

@@ -76,8 +76,9 @@ export class Inspector {
   }
 
   /** Shows the moment that an address names. `original` is the run of its source and interventions. */
-  async open(original: Loaded, { source, changes = [], event, seq }: Address): Promise<void> {
+  async open(original: Loaded, { source, changes = [], shown, event, seq }: Address): Promise<void> {
     await this.#comparison.begin(original, changes);
+    if (shown === "original") this.#comparison.toggle();
     this.#source = source;
     const { run } = this.#app;
     // By default, a failed run opens at its violation, and any other at its first commit.
@@ -97,9 +98,10 @@ export class Inspector {
   #writeAddress(): void {
     if (this.#root.hidden) return;
     const source = this.#source;
-    const { original, shownChanges: changes } = this.#comparison;
+    const { original, changes } = this.#comparison;
+    const shown = changes.length > 0 && this.#app.loaded === original ? "original" : undefined;
     const isAsRecorded = source.type === "recorded" && source.loaded === original;
     const { interventions, chaosMs: length } = (isAsRecorded ? null : original.run.plan) ?? {};
-    writeAddressSoon({ source, view: "timeline", event: this.#app.cursor, length, interventions, changes });
+    writeAddressSoon({ source, view: "timeline", event: this.#app.cursor, length, interventions, changes, shown });
   }
 }

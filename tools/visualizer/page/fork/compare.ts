@@ -52,9 +52,9 @@ export class Comparison {
     if (!isSame(this.#app.loaded)) this.toggle();
   }
 
-  /** The changes by which the run on the screen differs from the original. */
-  get shownChanges(): readonly Change[] {
-    return this.#fork?.loaded === this.#app.loaded ? this.#fork.changes : [];
+  /** The changes by which the fork differs from the original. */
+  get changes(): readonly Change[] {
+    return this.#fork?.changes ?? [];
   }
 
   openDialog(): void {
@@ -96,7 +96,8 @@ export class Comparison {
       if (original !== this.original) return;
       this.#fork = fork;
       this.#show(fork.loaded);
-      if (fork.divergence !== null && fork.changes.length > 0) this.#app.go(fork.divergence);
+      // The divergence belongs to the earliest change, so a fork of a fork leaves the cursor at its time.
+      if (fork.divergence !== null && fork.changes.length === 1) this.#app.go(fork.divergence);
     } catch (error) {
       fill(panel, paragraph("bad", `the run could not be made again: ${(error as Error).message}`));
     } finally {
@@ -150,7 +151,8 @@ export class Comparison {
     }
     if (fork.divergence === null) return "The change made no difference.";
     const event = Math.min(fork.divergence, run.length - 1);
-    return `The same up to event ${run.seq[event]} at ${seconds(run.timeAt(event))} s.`;
+    const ms = Math.min(run.timeAt(event), fork.loaded.run.timeAt(Math.min(event, fork.loaded.run.length - 1)));
+    return `The same up to event ${run.seq[event]} at ${seconds(ms)} s.`;
   }
 
   #table(fork: Fork): HTMLElement {
@@ -175,10 +177,10 @@ export class Comparison {
   }
 
   #close(): void {
+    this.#fork = null;
     this.#app.other = null;
     this.#app.show(this.original, null);
     byId("compare").hidden = true;
-    this.#fork = null;
   }
 
   async #copy(fork: Fork): Promise<void> {

@@ -34,7 +34,7 @@ function shardLabel(text: string): string | undefined {
 }
 
 /** Matches each write in an entry's text, such as `put my key "1"; delete y · session 1 no. 4`. */
-const WRITES = /(?:^|; )(?:(put|append) (.+?) "((?:[^"\\]|\\.)*)"|delete (.+?)(?=;| ·|$))/g;
+const WRITES = /(?:^|; )(?:(put|append) (.+?) "((?:[^"\\]|\\.)*)"(?=[ ;.]|$)|delete (.+?)(?=;| ·|$))/g;
 
 /**
  * Returns a short label for a log entry with all its writes, such as "x=4 y+b". `isOwn` marks an internal entry, which
@@ -44,7 +44,9 @@ export function entryLabel(text: string): { readonly label: string; readonly isO
   const ofShards = shardLabel(text);
   if (ofShards !== undefined) return { label: ofShards, isOwn: true };
   const writes = Array.from(text.matchAll(WRITES), ([, kind, key, value, deleted]) =>
-    deleted === undefined ? `${key}${kind === "put" ? "=" : "+"}${value}` : `−${deleted}`,
+    deleted === undefined
+      ? `${key}${kind === "put" ? "=" : "+"}${value?.replaceAll(/\\(["\\])/g, "$1")}`
+      : `−${deleted}`,
   );
   if (writes.length > 0) return { label: writes.join(" "), isOwn: false };
   // A member list shows the number of its voters: "3v".

@@ -237,7 +237,7 @@ export class Stage {
     if (await this.#session.undo()) {
       this.#afterChange();
     } else {
-      say("You have done nothing yet.");
+      say("There is nothing to undo.");
     }
   }
 
