@@ -5,7 +5,7 @@
 
 import type { Clerk } from "../../kvraft/internal.js";
 import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
-import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type ShardMapState } from "../map.js";
+import { CONFIG_KEY, MAP_FOLDER, put, unchanged, writeIf, type ShardMapState } from "../map.js";
 import type { Fate } from "./plan.js";
 
 /** The flags that decide what a lost shard begins with. */
@@ -45,8 +45,8 @@ export class Intents {
   }
 
   /** Returns false if the configuration has changed since `state`. */
-  async write(name: string, intent: Intent, state: ShardMapState, call: CallOptions): Promise<boolean> {
-    return (await this.#map.compare([unchanged(CONFIG_KEY, state)], [put(keyOf(name), intent)], [], call)).ok;
+  write(name: string, intent: Intent, state: ShardMapState, call: CallOptions): Promise<boolean> {
+    return writeIf(this.#map, [unchanged(CONFIG_KEY, state)], [put(keyOf(name), intent)], call);
   }
 }
 

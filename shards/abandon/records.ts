@@ -1,11 +1,10 @@
 // The writes to the shard map during an abandon, which gives a permanently lost group's shards to other groups. Each
 // write is a compare-and-swap on the keys that it was based on.
 
-import type { Clerk } from "../../kvraft/internal.js";
+import type { Clerk, TxnOp } from "../../kvraft/internal.js";
 import type { CallOptions } from "../../runtime/index.js";
-import type { Comparison, TxnOp } from "../../kvraft/internal.js";
 import { withoutIdentity, type ShardGroup } from "../config.js";
-import { ABANDONED, CONFIG_KEY, groupsOf, LEFTOVERS, PLACEMENTS, PROBLEMS, put, unchanged } from "../map.js";
+import { ABANDONED, CONFIG_KEY, groupsOf, LEFTOVERS, PLACEMENTS, PROBLEMS, put, unchanged, writeIf } from "../map.js";
 import type { Abandonment, Placement, ShardMapState } from "../map.js";
 import type { Fate } from "./plan.js";
 
@@ -46,7 +45,7 @@ export class Records {
     });
     const keys = [CONFIG_KEY, keyOf(group), ...fates.map(({ placement }) => PLACEMENTS + placement.shard)];
     const conditions = keys.map((key) => unchanged(key, state));
-    return this.#write(conditions, [put(keyOf(group), record), ...ops], options);
+    return writeIf(this.#map, conditions, [put(keyOf(group), record), ...ops], options);
   }
 
   /**
@@ -65,7 +64,7 @@ export class Records {
     if (old !== null && old.name !== lost.name) {
       ops.push(put(`${LEFTOVERS}${shard}/${oldEpoch}`, { shard, epoch: oldEpoch, group: withoutIdentity(old) }));
     }
-    return this.#write([unchanged(key, state), unchanged(keyOf(lost), state)], ops, options);
+    return writeIf(this.#map, [unchanged(key, state), unchanged(keyOf(lost), state)], ops, options);
   }
 
   /** Notes that these groups serve no stale copy. The record is deleted once no group is left to check. */
@@ -78,10 +77,6 @@ export class Records {
     const key = keyOf(record.group);
     const unchecked = record.unchecked.filter((name) => !names.includes(name));
     const op: TxnOp = unchecked.length === 0 ? ["delete", key] : put(key, { ...record, unchecked });
-    await this.#write([unchanged(key, state), [key, "version", ">", 0]], [op], options);
-  }
-
-  async #write(conditions: readonly Comparison[], ops: readonly TxnOp[], options: CallOptions): Promise<boolean> {
-    return (await this.#map.compare(conditions, ops, [], options)).ok;
+    await writeIf(this.#map, [unchanged(key, state), [key, "version", ">", 0]], [op], options);
   }
 }

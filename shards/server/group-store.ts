@@ -99,7 +99,7 @@ export class GroupStore extends KvStore {
 
   /** Whether the plain store has keys, or leases that are not dedicated to a single key. */
   get hasPlainData(): boolean {
-    return this.size > 0 || this.leases.sharedCount > 0;
+    return this.size > 0 || this.leases.table.sharedCount > 0;
   }
 
   /** Returns a shard's store if the group serves it at exactly this epoch. */

@@ -23,7 +23,6 @@ import { Exports } from "./exports.js";
 import type { GroupStore } from "./group-store.js";
 import { REPAIR_SERVICE, type Peers } from "./peers.js";
 import { Recaller } from "./recaller.js";
-import { ServedReads } from "./served-reads.js";
 import type { Slot } from "./slot.js";
 
 /**
@@ -65,7 +64,6 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly #group: GroupStore;
   readonly #options: KVServerOptions;
   readonly #report: () => GroupReport;
-  readonly #servedReads: ServedReads;
   #confirmations: Confirmations | undefined;
   #recaller: Recaller | undefined;
 
@@ -78,7 +76,6 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
     this.#exports = new Exports(replica.rsm.access, options.runtime, this.partBytes);
-    this.#servedReads = new ServedReads(plain, this.hosted, group, options.runtime.clock);
     group.onWrite = (store, op, context) => {
       this.#exports.onWrite(store, op, context);
       this.#confirmations?.onWrite(store, op);
@@ -97,8 +94,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const recaller = new Recaller({
       ...common,
       clock: runtime.clock,
-      recall: (index, revisions) => this.#servedReads.recall(index, revisions),
-      revisions: () => this.#servedReads.revisions(),
+      plain: this.#plain,
+      shards: this.hosted,
+      group: this.#group,
     });
     this.#confirmations = confirmations;
     this.#recaller = recaller;
@@ -344,18 +342,12 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return { ...slot, store: slot.store as KvStore };
   }
 
-  /**
-   * Returns undefined if an export goes unconfirmed: the mover has not asked for a vote, or the group cannot hold one.
-   */
-  #confirmationsForExport(needsVote = false): Confirmations | undefined {
-    return needsVote ? this.#confirmations : undefined;
-  }
-
   /** Delays the read of a part while the other replicas must first confirm the export (confirmations.ts). */
   #prepareExport([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): Promise<unknown> | null {
     const store = this.#exportable(shard, epoch)?.store;
-    const confirmations = this.#confirmationsForExport(needsVote);
-    if (store === undefined || confirmations === undefined) return null;
+    const confirmations = this.#confirmations;
+    // An export goes unconfirmed if the mover has not asked for a vote, or if the group cannot hold one.
+    if (store === undefined || !needsVote || confirmations === undefined) return null;
     if (offset === 0 && this.#exports.voteOn(store) === undefined) return confirmations.begin(store, shard, epoch);
     confirmations.announceCommits();
     return this.#exports.untilVoted(store, offset, maxBytes);
@@ -364,7 +356,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   #export([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): ExportPart | Outcome {
     const slot = this.#exportable(shard, epoch);
     if (slot === undefined) return Outcome.moved;
-    return this.#confirmationsForExport(needsVote)?.refusalOf(slot.store) ?? this.#exports.read(slot, offset, maxBytes);
+    const refusal = needsVote ? this.#confirmations?.refusalOf(slot.store) : undefined;
+    return refusal ?? this.#exports.read(slot, offset, maxBytes);
   }
 }
 

@@ -18,8 +18,9 @@
 
 import { callPeer } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
-import type { KvReplica } from "../../kvraft/internal.js";
+import type { KvReplica, KvStore, StoreHost } from "../../kvraft/internal.js";
 import { RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
+import type { GroupStore } from "./group-store.js";
 import { REPAIR_SERVICE, type Peers } from "./peers.js";
 
 const RETRY_MS = 100;
@@ -29,9 +30,11 @@ export interface RecallerOptions {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly propose: (command: RepairCommand) => Promise<unknown>;
-  /** Recalls the reads of all stores on this replica. */
-  readonly recall: (index: number, revisions: Revisions) => void;
-  readonly revisions: () => Revisions;
+  /** The host of the unsharded store. */
+  readonly plain: StoreHost;
+  /** The host of each shard that the server serves. */
+  readonly shards: ReadonlyMap<number, { readonly host: StoreHost }>;
+  readonly group: GroupStore;
 }
 
 function isRevisions(rows: unknown): rows is Revisions {
@@ -58,10 +61,32 @@ export class Recaller {
     this.#stopped.abort();
   }
 
+  /**
+   * Marks each store with the recall at log index `index`, and makes all subscriptions poll again. Watches then find
+   * the mark and fail, and lock waiters keep waiting. `revisions` are those of the diverged replica.
+   */
   onEntry(index: number, revisions: Revisions): void {
     if (index <= this.#latest) return;
     this.#latest = index;
-    this.#options.recall(index, revisions);
+
+    const { clock, plain, shards } = this.#options;
+    const atMs = clock.now();
+    const divergedRevisions = new Map(revisions);
+    for (const [shard, store] of this.#stores()) {
+      // Wrong data may have been served up to this revision, or beyond it if the diverged replica was ahead.
+      const { revision } = store;
+      const served = Math.max(revision, divergedRevisions.get(shard) ?? 0);
+      store.hooks.recall = { index, revision, served, atMs };
+    }
+
+    plain.releaseWatches();
+    for (const { host } of shards.values()) host.releaseWatches();
+  }
+
+  *#stores(): Generator<readonly [shard: number | null, store: KvStore]> {
+    const { plain, group } = this.#options;
+    yield [null, plain.store];
+    for (const [shard, { store }] of group.slots) if (store !== undefined) yield [shard, store];
   }
 
   /** Answers a diverged replica. */
@@ -85,7 +110,7 @@ export class Recaller {
     if (!this.#hasLed) return;
     this.#hasLed = false;
     const index = replica.lastApplied;
-    const revisions = this.#options.revisions();
+    const revisions = Array.from(this.#stores(), ([shard, store]) => [shard, store.revision] as const);
     void this.#log(index, revisions);
     const askLeader = async (): Promise<boolean> => {
       const leader = peers.endOf(replica.raft.leaderHint() ?? -1);

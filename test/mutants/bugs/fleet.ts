@@ -153,7 +153,10 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-move-not-confirmed",
     bug: "a move publishes what one replica has sent",
-    edits: [["shards/server/host.ts", "return needsVote ?", "return needsVote && false ?"]],
+    edits: [
+      ["shards/server/host.ts", "|| !needsVote ||", "|| true ||"],
+      ["shards/server/host.ts", "refusal = needsVote ?", "refusal = false ?"],
+    ],
     scripts: ["test/server/simulated/group/wrong-replica-output.test.ts"],
     note: "a fleet's wrong replica is rarely the one that sends a shard",
   },
