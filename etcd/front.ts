@@ -19,7 +19,7 @@ import { Replica } from "./replica.js";
 import { holdAfterRestart } from "./restart.js";
 import { isPending, type AuthService, type Rights, type Services, type Unary, type WatchService } from "./rpc.js";
 import { snapshotService } from "./snapshot-service.js";
-import { watchService } from "./watch/index.js";
+import { Watches } from "./watch/index.js";
 import { CALL_BYTES, listen, type MetricsSource } from "./wire/index.js";
 
 export interface FrontOptions {
@@ -102,7 +102,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const isClusterIdPending = (): boolean => options.distinction() === null;
   const memberId = memberIdOf(options.cluster.id);
   const replica = new Replica({ server, client, runtime, clusterId, isClusterIdPending, memberId });
-  const watches = watchService(replica, { memory, maxWatches });
+  const watches = new Watches(replica, { memory, maxWatches });
   const notices = new CommitNotices(replica, () => watches.size > 0, logger);
   const auth = authService(replica, options.auth);
 

@@ -74,8 +74,8 @@ export function leaseService(replica: Replica): LeaseService {
       await replica.linearize();
       const { leases } = replica.store;
       // The user "" has every right, and sees all leases. Another user sees only its own, which are among
-      // `leases.objects`: that list leaves out only the TTLs of single keys that have no owner.
-      const count = call.rights.user === "" ? leases.size : leases.objects.length;
+      // `leases.table.objects`: that list leaves out only the TTLs of single keys that have no owner.
+      const count = call.rights.user === "" ? leases.size : leases.table.objects.length;
       checkListFits(replica, count * LISTED_LEASE_BYTES, `${count} leases`);
       await call.memory.reserveResponse(count * LISTED_LEASE_BYTES);
       return replica.whenReadable(async () => ({ header: replica.header(), leases: await leasesOf(replica, call) }));
@@ -156,7 +156,7 @@ function sliceOfKeys(store: KvStore, lease: Granted, from: ByteString): { keys: 
 async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<{ id: Int64 }[]> {
   const { store } = replica;
   // Either iterator covers the leases that exist now, whatever changes between the slices.
-  const candidates = user === "" ? store.leases.each() : store.leases.objects.slice().values();
+  const candidates = user === "" ? store.leases.each() : store.leases.table.objects.slice().values();
   let next = candidates.next();
 
   const leases: { id: Int64 }[] = [];

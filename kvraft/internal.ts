@@ -120,7 +120,7 @@ export { fromStored, undecoded } from "./store/items/stored-value.js";
 
 // Reading and sorting ranges for etcd's API.
 export { byNumber, sortRefs } from "./store/etcd/merge-sort.js";
-export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";
+export { boundsOfRange, etcdRevision, etcdRowOf, etcdVersionOf } from "./store/etcd/ranges.js";
 export {
   changesToIndex,
   INDEXED_PER_SLICE,

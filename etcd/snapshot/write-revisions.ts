@@ -10,6 +10,7 @@
 // are kept too. Usually it is the oldest revision of the history. `FrozenKeys` and its `#undo` describe the exceptions.
 
 import { byNumber, ItemRefs, lazyItemBefore, NumberList, PackedMap, sortRefs } from "../../kvraft/internal.js";
+import { etcdRevision, etcdVersionOf } from "../../kvraft/internal.js";
 import type { ByteString, Item, KvStore, Past, PastChanges } from "../../kvraft/internal.js";
 import { MARK_SENTINEL } from "./format.js";
 
@@ -123,7 +124,7 @@ export class FrozenKeys {
     const sortKeys = new NumberList();
     const add = (item: Item): void => {
       itemsAtMark.push(item);
-      sortKeys.push(revisionOf(item));
+      sortKeys.push(etcdRevision(item.modified));
     };
 
     // Collect the keys that have not changed since the mark, and then the changed keys as they were at the mark.
@@ -222,20 +223,10 @@ function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
   return etcdVersionOf(after) === etcdVersionOf(before) + 1 && after.created === before.created;
 }
 
-/** etcd counts each key's versions from 1, whereas the store counts them from the item's `base`. */
-function etcdVersionOf({ version, base }: Pick<Item, "version" | "base">): number {
-  return version - base;
-}
-
-/** A key that release 0.1 wrote has revision 0, at which etcd would drop it. It counts as revision 1. */
-function revisionOf(item: Item): number {
-  return item.modified || 1;
-}
-
 function* inOrder(itemsAtMark: ItemRefs, undone: Undone, changes: PastChanges): Generator<KeyVersion> {
   for (let index = 0; index < itemsAtMark.length; index++) {
     const item = itemsAtMark.at(index);
-    yield { revision: revisionOf(item), key: item.key, item };
+    yield { revision: etcdRevision(item.modified), key: item.key, item };
   }
   for (let at = undone.versions.length - 2; at >= 0; at -= 2) {
     const index = undone.versions.at(at);

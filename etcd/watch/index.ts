@@ -23,26 +23,8 @@ export interface WatchOptions {
   readonly maxWatches: number;
 }
 
-export interface Watches extends WatchService {
-  /** The number of watches in all streams. */
-  readonly size: number;
-  /** Ends all streams with "server stopped", and stops listening to the store. */
-  close(): void;
-}
-
 /** A replica can have only one such service, because its store has one listener. */
-export function watchService(replica: Replica, options: WatchOptions): Watches {
-  const hub = new Hub(replica, options);
-  return {
-    watch: (out, call) => hub.open(new WatchStream(hub, out, call)),
-    get size() {
-      return hub.isClosed ? 0 : hub.size;
-    },
-    close: () => hub.close(),
-  };
-}
-
-class Hub implements StreamHost {
+export class Watches implements WatchService, StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
   readonly slice = new WorkBudget(SLICE_STEPS);
@@ -50,8 +32,8 @@ class Hub implements StreamHost {
   readonly responses: MemoryShare;
   /** The quota of `maxWatches`, with a share for each user. A watch's weight is 1, or more if its key is long. */
   readonly weights: Shares;
-  size = 0;
-  isClosed = false;
+  watchCount = 0;
+  #isClosed = false;
   readonly #streams = new Set<WatchStream>();
   /**
    * The streams that have work wait in two queues, according to `WatchStream.isBehind`. The queues take turns, so that
@@ -79,18 +61,25 @@ class Hub implements StreamHost {
     this.#stopListening = replica.server.access.onDiverged(() => void this.#cancelAfterDivergence());
   }
 
-  open(stream: WatchStream): WatchStream {
-    if (this.isClosed) throw etcdError("stopped");
+  /** The number of watches in all streams. */
+  get size(): number {
+    return this.#isClosed ? 0 : this.watchCount;
+  }
+
+  readonly watch: WatchService["watch"] = (out, call) => {
+    const stream = new WatchStream(this, out, call);
+    if (this.#isClosed) throw etcdError("stopped");
     this.#streams.add(stream);
     return stream;
-  }
+  };
 
   onClosed(stream: WatchStream): void {
     this.#streams.delete(stream);
   }
 
+  /** Ends all streams with "server stopped", and stops listening to the store. */
   close(): void {
-    this.isClosed = true;
+    this.#isClosed = true;
     for (const stream of this.#streams) stream.end(etcdError("stopped"));
     this.feed.close();
     this.#stopListening();
@@ -141,7 +130,7 @@ class Hub implements StreamHost {
 
   /** The streams and the feed get a slice each, so that neither can starve the other. */
   readonly #work = (): void => {
-    if (this.isClosed) return;
+    if (this.#isClosed) return;
     // A partial page would keep the whole old store in memory during a restore. Its stream reads the page again
     // afterwards.
     if (this.#current?.signal.aborted === true) {

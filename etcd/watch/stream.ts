@@ -48,11 +48,11 @@ export interface StreamHost {
   /** The memory for queued responses. No response is larger than this share. */
   readonly responses: MemoryShare;
   /**
-   * `weights` counts the watches of all streams by user, where a watch of a long key counts as several. `size` is their
-   * plain number.
+   * `weights` counts the watches of all streams by user, where a watch of a long key counts as several. `watchCount` is
+   * their plain number.
    */
   readonly weights: Shares;
-  size: number;
+  watchCount: number;
   /** Schedules a call of the stream's `work`. */
   wake(stream: WatchStream): void;
   onClosed(stream: WatchStream): void;
@@ -274,7 +274,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       watch.id = this.#nextId++;
     }
     this.#watches.set(watch.id, watch);
-    host.size++;
+    host.watchCount++;
     host.replica.onUse?.();
     host.weights.change(this.#call.holder, watch.weight);
     // A lock waiter's watch catches up ahead of the others (lagging.ts).
@@ -321,7 +321,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#future.delete(watch);
     this.#wantingNotifications.delete(watch);
     host.feed.delete(watch);
-    host.size--;
+    host.watchCount--;
     host.weights.change(this.#call.holder, -watch.weight);
     host.slice.spend(WATCH_STEPS);
   }

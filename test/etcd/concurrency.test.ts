@@ -5,7 +5,7 @@ import { kvService } from "../../etcd/kv.js";
 import { leaseService } from "../../etcd/leases.js";
 import type { Int64, LeaderResponse } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
-import { watchService } from "../../etcd/watch/index.js";
+import { Watches } from "../../etcd/watch/index.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 import { buffersOf } from "../../server/backup/capture.js";
 import { Memory } from "../../transport/limits/memory.js";
@@ -16,7 +16,7 @@ import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 const call = callOf();
 
 function nodeOf(replica: Replica) {
-  const watches = watchService(replica, { memory: new Memory(64 << 20), maxWatches: 100 });
+  const watches = new Watches(replica, { memory: new Memory(64 << 20), maxWatches: 100 });
   const kv = kvService(replica);
   const leases = leaseService(replica);
   return {

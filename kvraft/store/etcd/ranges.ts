@@ -63,7 +63,7 @@ export function etcdRowOf(item: Item, keysOnly = false): EtcdRow {
 }
 
 /** A key of data format 1 has revision 0. That means "absent" to etcd's clients, so they see 1 instead. */
-function etcdRevision(revision: number): number {
+export function etcdRevision(revision: number): number {
   return revision || 1;
 }
 
@@ -71,7 +71,7 @@ function etcdRevision(revision: number): number {
  * etcd counts each key's versions from 1. In this store, a new key's version starts above that of every deleted key, at
  * `base + 1`.
  */
-function etcdVersionOf({ version, base }: Item): number {
+export function etcdVersionOf({ version, base }: Pick<Item, "version" | "base">): number {
   return version - base;
 }
 

@@ -1,7 +1,7 @@
 import type { WatchCreateRequest, WatchEvent, WatchRequest, WatchResponse } from "../../../etcd/messages.js";
 import { Replica } from "../../../etcd/replica.js";
 import type { Call, Inbound, WatchService } from "../../../etcd/rpc.js";
-import { watchService, type Watches } from "../../../etcd/watch/index.js";
+import { Watches } from "../../../etcd/watch/index.js";
 import type { WriteOp } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, StepKind } from "../../../kvraft/internal.js";
 import type { EtcdOp, EtcdStep, Int64, NodeKVServer, StoreClient, Value } from "../../../kvraft/internal.js";
@@ -127,7 +127,7 @@ export class Node {
     this.memory = new Memory(memoryBytes);
     this.#historyBytes = historyBytes;
     this.replica = new Replica({ server, client, runtime, clusterId: () => 7, memberId: 1 });
-    this.service = watchService(this.replica, { memory: this.memory, maxWatches });
+    this.service = new Watches(this.replica, { memory: this.memory, maxWatches });
     this.apply(txn());
   }
 

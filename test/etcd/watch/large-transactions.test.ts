@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 
-import { watchService } from "../../../etcd/watch/index.js";
+import { Watches } from "../../../etcd/watch/index.js";
 import { deleteRangeOnCommit } from "../../../kvraft/index.js";
 import { Memory } from "../../../transport/index.js";
 import { etcdStory } from "../../harness/sim/etcd-story.js";
@@ -18,7 +18,7 @@ test(
     const clerk = makeClerk();
     await clerk.put("feed/old", "v");
     await runtime.clock.sleep(500);
-    const services = [0, 1, 2].map((i) => watchService(replica(i), { memory: new Memory(256 << 20), maxWatches: 9 }));
+    const services = [0, 1, 2].map((i) => new Watches(replica(i), { memory: new Memory(256 << 20), maxWatches: 9 }));
     const watchOnEachNode = async (startRevision: number): Promise<Client[]> => {
       const clients = services.map((service) => new Client(service));
       for (const client of clients) client.create({ ...FEED, startRevision });

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { describe, expect, test } from "vitest";
 
 import type { KeyValue, WatchCreateRequest, WatchEvent } from "../../../etcd/messages.js";
-import { type Watches, watchService } from "../../../etcd/watch/index.js";
+import { Watches } from "../../../etcd/watch/index.js";
 import type { WriteOp } from "../../../kvraft/commands.js";
 import { type EtcdOp, OpKind } from "../../../kvraft/internal.js";
 import type { Random } from "../../../runtime/index.js";
@@ -225,7 +225,7 @@ describe("watches agree with a model", () => {
       const model = new Model();
       const writer = clerk();
       const memory = new Memory(2e5);
-      const serve = (i: number): Watches => watchService(replica(i), { memory, maxWatches: 100 });
+      const serve = (i: number): Watches => new Watches(replica(i), { memory, maxWatches: 100 });
       for (const i of cluster.all) await replica(i).catchUp();
       const services = cluster.all.map(serve);
       const consumers = services.map((service) => new Consumer(model, service));

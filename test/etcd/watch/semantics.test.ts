@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { Confirmation } from "../../../etcd/confirmation.js";
 import { etcdError } from "../../../etcd/errors.js";
 import { FilterType } from "../../../etcd/messages.js";
-import { watchService } from "../../../etcd/watch/index.js";
+import { Watches } from "../../../etcd/watch/index.js";
 import { OpKind } from "../../../kvraft/internal.js";
 import { Memory } from "../../../transport/index.js";
 import { callOf, etcdStory } from "../../harness/sim/etcd-story.js";
@@ -215,7 +215,7 @@ describe("a watch stream", () => {
     "starts after the writes that its node has answered, also on a follower",
     etcdStory(async ({ replica, runtime }) => {
       for (const i of [0, 1, 2]) {
-        const service = watchService(replica(i), { memory: new Memory(1e6), maxWatches: 9 });
+        const service = new Watches(replica(i), { memory: new Memory(1e6), maxWatches: 9 });
         const client = new Client(service);
         await replica(i).write(put("k"));
         client.create({ key: "k" });

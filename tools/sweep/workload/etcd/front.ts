@@ -12,7 +12,7 @@ import {
   type LeaseService,
   type WatchService,
 } from "../../../../etcd/rpc.js";
-import { watchService } from "../../../../etcd/watch/index.js";
+import { Watches } from "../../../../etcd/watch/index.js";
 import {
   branchesOf,
   CompactAt,
@@ -83,7 +83,7 @@ export class Front {
     this.replica = new Replica({ server, client: this.#client, runtime, clusterId: () => 1, memberId: process.me + 1 });
     this.kv = kvService(this.replica);
     this.#leases = leaseService(this.replica);
-    this.watch = watchService(this.replica, { memory: new Memory(MEMORY_BYTES), maxWatches: 100 });
+    this.watch = new Watches(this.replica, { memory: new Memory(MEMORY_BYTES), maxWatches: 100 });
     let onCrash: (value: null) => void = () => {};
     this.crashed = new Promise((resolve) => (onCrash = resolve));
     this.crash = () => {
