@@ -78,11 +78,13 @@ export class Capture {
   }
 }
 
+/** Returns one chunk's frame, without the magic and the end mark that `joinChunks` puts around a snapshot. */
+export const frameOf = (chunk: Uint8Array): Uint8Array[] => joinChunks([chunk]).slice(1, -1);
+
 /** Yields the buffers that `joinChunks` makes of these chunks, but takes each chunk only when it is needed. */
-function* joinLazily(...sections: Iterable<Uint8Array>[]): Generator<Uint8Array, undefined> {
-  // `joinChunks` returns a start mark, the framed chunks, and an end mark.
-  const [start, end] = joinChunks([]) as [Uint8Array, Uint8Array];
-  yield start;
-  for (const chunks of sections) for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);
+export function* joinLazily(...sections: Iterable<Uint8Array>[]): Generator<Uint8Array, undefined> {
+  const [magic, end] = joinChunks([]) as [Uint8Array, Uint8Array];
+  yield magic;
+  for (const chunks of sections) for (const chunk of chunks) yield* frameOf(chunk);
   yield end;
 }

@@ -26,7 +26,7 @@ import { visitBackup, type BackupBytes, type BackupGroup, type BackupHeader, typ
 import { jobsOf, type Job } from "./jobs.js";
 import { keepCustom, replayStore, replaySystem, unlessMalformed } from "./restore-groups.js";
 import type { FirstState, LoadedStore } from "./restore-groups.js";
-import type { Spool, Spooled } from "./spool.js";
+import { fromMemory, type Spool, type Spooled } from "./spool.js";
 import { areUsersInDoubt } from "./users-in-doubt.js";
 
 export interface GroupSummary {
@@ -85,14 +85,6 @@ export interface SecondPass {
   readonly only?: (outline: SavedGroup) => boolean;
 }
 
-function willLoadStore({ only }: SecondPass, outline: SavedGroup): boolean {
-  return only === undefined || only(outline);
-}
-
-function willLoadCustoms({ only }: SecondPass): boolean {
-  return only === undefined;
-}
-
 /** Collects the summaries of one cluster's groups. */
 class ClusterReader implements ClusterSummary {
   readonly header: BackupHeader;
@@ -123,13 +115,13 @@ class ClusterReader implements ClusterSummary {
       const loaded = await replayStore(group);
       const summary = unlessMalformed(name, () => summarize(loaded));
       let load: ReplayedStore["load"] = notSpooled;
-      if (secondPass !== undefined && willLoadStore(secondPass, summary.outline)) {
+      if (secondPass !== undefined && (secondPass.only?.(summary.outline) ?? true)) {
         load = staysInMemory
           ? fromMemory(loaded)
           : fromSpool(await secondPass.spool.add(this.header, group), replayStore);
       }
       this.stores.push({ name, ...summary, load });
-    } else if (secondPass !== undefined && willLoadCustoms(secondPass)) {
+    } else if (secondPass !== undefined && secondPass.only === undefined) {
       const state = await keepCustom(group);
       this.customs.push(
         staysInMemory ? fromMemory(state) : fromSpool(await secondPass.spool.add(this.header, group), keepCustom),
@@ -140,11 +132,7 @@ class ClusterReader implements ClusterSummary {
 
 const notSpooled = (): Promise<never> => Promise.reject(new InvariantError("this group of the backup was not kept"));
 
-// These closures are made outside `add`, whose variables they would otherwise keep in memory.
-function fromMemory<T>(value: T): () => Promise<T> {
-  return () => Promise.resolve(value);
-}
-
+// This closure is made outside `add`, whose variables it would otherwise keep in memory.
 function fromSpool<T>(spooled: Spooled, replay: (group: BackupGroup) => Promise<T>): () => Promise<T> {
   return () => spooled().then(replay);
 }

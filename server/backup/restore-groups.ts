@@ -10,19 +10,13 @@ import { EntryType } from "../../consensus/index.js";
 import { oldFormat, type Retention } from "../../kvraft/internal.js";
 import { guardHeap, HeapTooSmallError } from "../../runtime/index.js";
 import { concatBytes, decode, encode, Internal, InvariantError, SnapshotBlob } from "../../runtime/index.js";
-import {
-  EntryKind,
-  joinChunks,
-  Sessions,
-  MIN_SERVING_VERSION,
-  SnapshotChunks,
-  splitSessions,
-} from "../../service/internal.js";
+import { EntryKind, Sessions, MIN_SERVING_VERSION, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import { clusterTag, FIRST_RULES } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
 import { GroupStore } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { SystemState } from "../users/system-state.js";
+import { frameOf, joinLazily } from "./capture.js";
 import { BackupFileError } from "./errors.js";
 import type { BackupEntry, BackupGroup, GroupKind } from "./format.js";
 
@@ -115,24 +109,13 @@ function compacted(
       throw unreadable(name, error);
     }
   }
-  return { name, index: Math.max(1, lastIndex), term: FIRST_TERM, snapshot: () => framed(chunks()), entries: [] };
+  return { name, index: Math.max(1, lastIndex), term: FIRST_TERM, snapshot: () => joinLazily(chunks()), entries: [] };
 }
 
 const positionOf = ({ name, index, entries }: BackupGroup): GroupPosition => ({
   name,
   lastIndex: index + entries.length,
 });
-
-/** Returns one chunk's frame, without the magic and the end mark that `joinChunks` puts around a snapshot. */
-const frameOf = (chunk: Uint8Array): Uint8Array[] => joinChunks([chunk]).slice(1, -1);
-
-/** Like `joinChunks`, but holds only one chunk at a time. */
-function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
-  const [magic, end] = joinChunks([]) as [Uint8Array, Uint8Array];
-  yield magic;
-  for (const chunk of chunks) yield* frameOf(chunk);
-  yield end;
-}
 
 /** A key/value group of a backup, in memory. */
 export interface LoadedStore {

@@ -50,7 +50,7 @@ export class Spool {
     const bytes = (group.snapshot?.length ?? 0) + bytesOf(group.entries);
     if (this.#memoryBytes + bytes <= MEMORY_BYTES) {
       this.#memoryBytes += bytes;
-      return heldInMemory(group);
+      return fromMemory(group);
     }
     const start = this.#fileBytes;
     const headerPart = { type: "header", header: { ...header, groups: [group.name] } } as const;
@@ -157,9 +157,9 @@ export class Spool {
   }
 }
 
-/** Like `Spool.#reader`, this keeps closures out of `add`, whose variables they would retain. */
-function heldInMemory(group: BackupGroup): Spooled {
-  return () => Promise.resolve(group);
+/** Returns a loader of `value`. A closure that the caller made itself would retain all of the caller's variables. */
+export function fromMemory<T>(value: T): () => Promise<T> {
+  return () => Promise.resolve(value);
 }
 
 async function* concat<T>(first: Iterable<T>, second: AsyncIterable<T>): AsyncGenerator<T> {
