@@ -33,7 +33,7 @@ export class DeadlineScans {
    * caller has already found those that are in `ttls`.
    */
   *inherit(time: LeaderTime, ttlsStartingInFuture: Iterable<Granted>, renewals: Set<Int64>): Scan {
-    for (const lease of this.#options.leases().objects.slice()) {
+    for (const lease of this.#options.leases().table.objects.slice()) {
       if (this.#isLive(lease) && this.#deadlines.get(lease) === undefined) {
         const nowMs = this.#options.clock.now();
         const maxRemainingMs = this.#options.maxRemainingMs?.(lease) ?? Infinity;
@@ -52,7 +52,7 @@ export class DeadlineScans {
 
   /** Moves deadlines earlier by the downtime that `time` has just counted. */
   *applyDowntime(time: LeaderTime): Scan {
-    for (const lease of this.#options.leases().objects.slice()) {
+    for (const lease of this.#options.leases().table.objects.slice()) {
       const deadline = time.shortenedDeadlineOf(lease);
       if (this.#isLive(lease) && deadline < (this.#deadlines.get(lease) ?? Infinity)) {
         this.#deadlines.set(lease, deadline);

@@ -44,9 +44,9 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
   while (!signal.aborted) {
     try {
       await clock.sleep(INTERVAL_MS, signal);
-      const suspects = new Set([...leases().owners].filter((owner) => !writers.has(owner)));
+      const suspects = new Set([...leases().table.owners].filter((owner) => !writers.has(owner)));
       // `objects` is the table of all leases but the packed TTLs of single keys, which have no owner.
-      const all = suspects.size === 0 ? [] : leases().objects.slice();
+      const all = suspects.size === 0 ? [] : leases().table.objects.slice();
       for (let at = 0; at < all.length; at += SLICE_LEASES) {
         const isSuspect = ({ owner = "" }: Granted): boolean => suspects.has(owner);
         await endIfEmpty(options, all.slice(at, at + SLICE_LEASES).filter(isSuspect));

@@ -199,7 +199,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   async endLeases(shouldEnd: (lease: Granted) => boolean): Promise<void> {
     const ids = await this.#replica.rsm.read(() => {
       // `objects` is the table of all leases but the packed TTLs of single keys.
-      const selected = this.store.leases.objects.filter((lease) => shouldEnd(lease));
+      const selected = this.store.leases.table.objects.filter((lease) => shouldEnd(lease));
       return selected.map(({ id }) => id);
     });
 

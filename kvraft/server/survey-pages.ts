@@ -51,7 +51,7 @@ export function leasesPage(
   { caller, remainingMs }: LeaseSurvey,
 ): SurveyPage<SharedLeaseRow> {
   const { leases } = view;
-  if (leases.sharedCount === 0) return [null, []];
+  if (leases.table.sharedCount === 0) return [null, []];
 
   const isOwnedByCaller = ({ owner }: Granted): boolean => owner !== undefined && owner === caller?.name;
   const rowOf = (lease: Granted, keys: number, firstKey: string | null): SharedLeaseRow => {
@@ -106,13 +106,14 @@ function keysPage<Row>(
 }
 
 /**
- * Walks the lease table, `leases.objects`, from its end. A removal moves the last lease into the gap, which a forward
- * walk would then miss. The cursor is the position at which the page ends, and at first lies beyond the table's end.
+ * Walks the lease table, `leases.table.objects`, from its end. A removal moves the last lease into the gap, which a
+ * forward walk would then miss. The cursor is the position at which the page ends, and at first lies beyond the table's
+ * end.
  */
 function tablePage<Row>(view: StoreView, cursor: number, rowOf: (lease: Granted) => Row | null): SurveyPage<Row> {
-  const end = Math.min(cursor, view.leases.objects.length);
+  const end = Math.min(cursor, view.leases.table.objects.length);
   const start = Math.max(0, end - Math.ceil(pageBytesOf(view.maxReplyBytes) / ROW_BYTES));
   charge(end - start);
-  const rows = view.leases.objects.slice(start, end).map(rowOf);
+  const rows = view.leases.table.objects.slice(start, end).map(rowOf);
   return [start === 0 ? null : start, rows.filter((row) => row !== null)];
 }

@@ -107,12 +107,12 @@ export class Keyspace {
    * garbage-collected.
    */
   bytesIn(clusterVersion: number): number {
-    return this.#footprint.bytes(this.leases, clusterVersion);
+    return this.#footprint.bytes(this.leases.table, clusterVersion);
   }
 
   /** Returns the part of the estimated memory that lies on V8's heap, which `limits.heapBytes` bounds. */
   heapBytesIn(clusterVersion: number): number {
-    return this.#footprint.heapBytes(this.leases, clusterVersion);
+    return this.#footprint.heapBytes(this.leases.table, clusterVersion);
   }
 
   /** The memory of the objects around long text values, which `bytesIn` leaves out. Replicas may differ in it. */
@@ -186,7 +186,7 @@ export class Keyspace {
    */
   addPage(records: unknown, hasTtlPages: boolean): void {
     const mustAttach = (keyLength: number, lease: Int64): boolean =>
-      lease !== 0 && (!hasTtlPages || needsKeyRef(keyLength) || this.leases.objectOf(lease) !== undefined);
+      lease !== 0 && (!hasTtlPages || needsKeyRef(keyLength) || this.leases.table.objectOf(lease) !== undefined);
     const { page, samples } = readPageWithSamples(records, mustAttach);
     this.items.append(page);
 

@@ -69,7 +69,7 @@ export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, con
   if (item === undefined || followsOldRule(context.rules, "freeLeaseObjects")) return null;
 
   // If the key has such a lease already, the new lease only replaces it.
-  if (keys.leases.objectOf(item.lease)?.isDedicated === true) return null;
+  if (keys.leases.table.objectOf(item.lease)?.isDedicated === true) return null;
   return heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
 

@@ -142,7 +142,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   // the number that rises by one per election is the ballot's round.
   const elections = (): number => (isPaxos ? roundOf(group.raft.getState().term) : group.raft.getState().term);
   const begin = async (): Promise<boolean> => {
-    await server.read(() => ledger.begin(server.store.leases.objects, elections()), { signal });
+    await server.read(() => ledger.begin(server.store.leases.table.objects, elections()), { signal });
     await server.host.endLeases((lease) => isOfClosedStore(lease) || ledger.remainingMs(lease) <= 0);
     return true;
   };

@@ -17,14 +17,14 @@ import { isPackedLease, type TtlLeases } from "./ttl-leases.js";
 
 export class LeaseTable {
   readonly #packed: TtlLeases;
-  readonly #keyRefs: KeyRefs | undefined;
+  readonly #keyRefs: KeyRefs;
   readonly #objectsById = new IdMap<Granted>();
   /** The same objects in a dense array, which a snapshot can copy quickly. Each has its index in `tableIndex`. */
   readonly #objects: Granted[] = [];
   #sharedCount = 0;
   readonly #countsByOwner = new Map<string, number>();
 
-  constructor(packed: TtlLeases, keyRefs: KeyRefs | undefined) {
+  constructor(packed: TtlLeases, keyRefs: KeyRefs) {
     this.#packed = packed;
     this.#keyRefs = keyRefs;
   }
@@ -33,19 +33,25 @@ export class LeaseTable {
     return this.#objects.length + this.#packed.size;
   }
 
+  /** The leases that are not packed, which include all shared ones and all with an owner. It is no copy. */
   get objects(): readonly Granted[] {
     return this.#objects;
   }
 
+  /** The number of leases that are not tied to one key. */
   get sharedCount(): number {
     return this.#sharedCount;
   }
 
-  /** Every shared lease is an object. A packed lease with several keys has an object beside its record. */
+  /**
+   * The number of dedicated leases that take room on the heap. Every shared lease is an object. A packed lease with
+   * several keys has an object beside its record.
+   */
   get dedicatedObjects(): number {
     return this.#objects.length - this.#sharedCount + this.#packed.objectCount;
   }
 
+  /** The users that own a lease. */
   get owners(): Iterable<string> {
     return this.#countsByOwner.keys();
   }
@@ -55,6 +61,7 @@ export class LeaseTable {
     return this.#objectsById.get(id) ?? this.#packed.get(id);
   }
 
+  /** Like `get`, but only among `objects`. */
   objectOf(id: Int64): Granted | undefined {
     return this.#objectsById.get(id);
   }
@@ -101,7 +108,7 @@ export class LeaseTable {
    * so `TtlLeases` keeps one for it.
    */
   pointerFor(lease: Granted, item: Item): KeyPointer | undefined {
-    return isPackedLease(lease) ? undefined : this.#keyRefs?.pointerTo(item);
+    return isPackedLease(lease) ? undefined : this.#keyRefs.pointerTo(item);
   }
 
   #count({ isDedicated, owner = "" }: Granted, change: 1 | -1): void {

@@ -35,7 +35,7 @@ export function isPackedLease({ id, isDedicated, owner, epoch, ttlMs }: Granted)
 export class TtlLeases {
   readonly #clock: TtlClock;
   readonly #lookup: Lookup;
-  readonly #keyRefs: KeyRefs | undefined;
+  readonly #keyRefs: KeyRefs;
   /** The tree passes a record's TTL and start to the function that weighs it. */
   readonly #records = new PriorityList(LEASE_RECORD, (ttlMs, startMs) => -this.#endOf(ttlMs, startMs));
   /** The rare leases to which a client has attached further keys. */
@@ -43,7 +43,7 @@ export class TtlLeases {
   /** The downtime that this replica has counted as the leader. It affects only the queue. */
   confirmedDowntime: ConfirmedTime | undefined;
 
-  constructor(clock: TtlClock, lookup: Lookup, keyRefs?: KeyRefs) {
+  constructor(clock: TtlClock, lookup: Lookup, keyRefs: KeyRefs) {
     this.#clock = clock;
     this.#lookup = lookup;
     this.#keyRefs = keyRefs;
@@ -73,7 +73,7 @@ export class TtlLeases {
     if (known?.ttlMs === ttlMs && ttlStartOf(known.epoch) === startMs) return known;
 
     const terms = { id, ttlMs, isDedicated: true, owner: undefined };
-    const key = itemKey ?? this.#keyRefs?.get(id);
+    const key = itemKey ?? this.#keyRefs.get(id);
     return new Granted(terms, ttlEpochAt(startMs), this.#lookup, key === undefined ? [] : [key]);
   }
 
@@ -86,7 +86,7 @@ export class TtlLeases {
       this.#withSeveralKeys.delete(id);
     }
 
-    this.#keyRefs?.delete(id);
+    this.#keyRefs.delete(id);
     const itemKey = keyCount === 1 ? this.#copyOrReferTo(id, lease.keyFrom("") as string) : null;
     this.#records.add(encodeLeaseRecord({ id: id as number, ttlMs, startMs: epoch.startMs, itemKey }));
   }
@@ -95,13 +95,13 @@ export class TtlLeases {
    * Returns the key for the lease's record. If the key is long, `keyRefs` refers to it instead, and this returns null.
    */
   #copyOrReferTo(id: Int64, itemKey: string): string | null {
-    const hasRef = this.#keyRefs?.add(id, itemKey) ?? false;
+    const hasRef = this.#keyRefs.add(id, itemKey);
     return hasRef ? null : itemKey;
   }
 
   delete({ id }: Granted): void {
     this.#withSeveralKeys.delete(id);
-    this.#keyRefs?.delete(id);
+    this.#keyRefs.delete(id);
     this.#records.deleteKey(keyOfId(id as number));
   }
 

@@ -128,7 +128,7 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   const { leases } = keys;
   // The leases of TTLs are saved as pages, unless `leaves` returns null because they do not all fit that form.
   const ttlLeaves = leases.ttls.leaves();
-  const otherLeases = ttlLeaves === null ? leases.rows() : leases.rows(leases.objects.slice());
+  const otherLeases = ttlLeaves === null ? leases.rows() : leases.rows(leases.table.objects.slice());
   // `all` would include deleted items that await collection, but there are none.
   const itemLeaves = keys.items.copy().all.leaves();
   // A lease refers to a long key by its place in memory, which cannot be saved (key-refs.ts). So such items are taken
