@@ -187,7 +187,11 @@ export function handleAcceptReply(state: PaxosState, from: number, message: Acce
   // `wholeTo` is the last instance before the first hole in the acceptor's log. An acceptor drops votes only when a
   // snapshot covers them, so a hole among the instances that it has acknowledged suggests data loss.
   const lacksAcknowledged = message.wholeTo < acceptor.matchIndex;
-  if (lacksAcknowledged && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);
+  // The reply to a request from before the acknowledgement shows only that messages were reordered.
+  if (lacksAcknowledged && acceptor.wasSentAfterMatch(message.seq)) {
+    state.recordDataLoss(acceptor);
+    forgetVotes(state, acceptor);
+  }
 
   // The acceptor's `matchIndex` advances in two ways. First, it has the chosen values up to its commit index.
   // The requests sent so far, up to `state.seq`, may still get replies that show less, which is then no data loss.

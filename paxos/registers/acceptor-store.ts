@@ -127,7 +127,10 @@ export class AcceptorStore {
   }
 
   async trim(key: string, below: number): Promise<void> {
-    if (below > (this.#keys.get(key)?.trimmedBelow ?? 0)) this.#trim(key, below);
+    if (below > (this.#keys.get(key)?.trimmedBelow ?? 0)) {
+      this.#registersOf(key).trim(below);
+      this.#appendToJournal({ kind: "trim", key, below });
+    }
     await this.#durable();
   }
 
@@ -165,11 +168,6 @@ export class AcceptorStore {
       this.#installAndJournal(register, acceptor, { kind: "vote", ...register, ballot, value, author });
     }
     return { lastBallot };
-  }
-
-  #trim(key: string, below: number): void {
-    this.#registersOf(key).trim(below);
-    this.#appendToJournal({ kind: "trim", key, below });
   }
 
   /** Returns a register's acceptor. A new one is kept only once it changes, so a refusal stores nothing. */
