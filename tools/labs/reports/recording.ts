@@ -86,7 +86,7 @@ class Recording {
     switch (fact.type) {
       case "sent": {
         const { call } = fact;
-        const request = recorder.send(callerOf(call), pathOf(call).to, call.method, argsOf(call));
+        const request = recorder.send(callerOf(call), pathOf(call).to, call.method, decode(call.request));
         const purpose = this.#roles.purposeOf(call);
         if (purpose !== undefined) recorder.classify(request, purpose);
         this.#requests.set(call, request);
@@ -174,9 +174,4 @@ class Recording {
 function callerOf(call: ObservedCall): number {
   const { from, isClient } = pathOf(call);
   return isClient ? clientActor(from) : from;
-}
-
-/** Returns the decoded arguments of a call. */
-function argsOf(call: ObservedCall): unknown {
-  return decode(call.request);
 }

@@ -9,6 +9,9 @@ import type { Rule } from "./rule.js";
 import type { Script } from "./script.js";
 import { append, expectApplied, expectAppliedAtMost, expectLog, load, loadTwin, newTerm } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const COMPACTION_RULES: Rule[] = [];
+
 export const SNAPSHOT_INDEX = 30;
 /**
  * A log, written as the term of each entry. The term changes just before and just after the snapshot's index, so that a
@@ -47,7 +50,7 @@ export function checkStoredSnapshot(script: Script, index: number): void {
   );
 }
 
-const discardsEntries: Rule = {
+COMPACTION_RULES.push({
   title: "snapshot() saves the snapshot and discards the entries in it",
   place: "§7, Figure 12",
   says: "A server drops its log up to the snapshot's index, and saves the shorter state together with the snapshot.",
@@ -62,9 +65,9 @@ const discardsEntries: Rule = {
     script.check(hasShrunk, `${script.name}'s saved state took ${sizes}`);
     checkStoredSnapshot(script, SNAPSHOT_INDEX);
   },
-};
+});
 
-const keepsIndexes: Rule = {
+COMPACTION_RULES.push({
   title: "entries keep their indexes after a snapshot",
   place: "§7, Figure 12",
   says: "The entries after a snapshot stay in the log. The index and term of its last entry remain for the consistency check.",
@@ -90,9 +93,9 @@ const keepsIndexes: Rule = {
     const { isAccepted } = await append(script, newTerm(script), replaced, { after: replaced.length });
     script.check(!isAccepted, `${script.name} accepted a request that follows an entry which it does not have`);
   },
-};
+});
 
-const toleratesOldAppends: Rule = {
+COMPACTION_RULES.push({
   title: "a request that starts inside the snapshot does no harm",
   place: "Figure 2, AppendEntries RPC; §7",
   says: "A late request can have a prevLogIndex below the snapshot's index. The follower refuses it, or skips the entries that the snapshot covers.",
@@ -113,9 +116,9 @@ const toleratesOldAppends: Rule = {
       await expectApplied(script, log, log.length);
     }
   },
-};
+});
 
-const votesAfterSnapshot: Rule = {
+COMPACTION_RULES.push({
   title: "a snapshot of the whole log still counts in elections",
   place: "§5.4.1, §7",
   says: "If no entry follows the snapshot, its last index and term stand for the end of the log, for a candidate and for a voter.",
@@ -126,9 +129,9 @@ const votesAfterSnapshot: Rule = {
     await expectLog(script, log);
     await expectVotesByLog(begin, log, (voter) => loadAndCompact(voter, log));
   },
-};
+});
 
-const restartsFromSnapshot: Rule = {
+COMPACTION_RULES.push({
   title: "a server restarts from its snapshot",
   place: "§7",
   says: "The snapshot's last index and term are persistent state. The service reads the snapshot itself, so applying resumes after that index.",
@@ -147,9 +150,9 @@ const restartsFromSnapshot: Rule = {
       await expectApplied(script, longer, longer.length);
     }
   },
-};
+});
 
-const leadsAfterSnapshot: Rule = {
+COMPACTION_RULES.push({
   title: "a leader goes on after a snapshot",
   place: "Figure 2, rules for leaders; §7",
   says: "start(), nextIndex and commitIndex count from the first entry ever, not from the first one that the log still holds.",
@@ -169,13 +172,4 @@ const leadsAfterSnapshot: Rule = {
     takeSnapshot(script, index);
     await leader.expectFollowersToApply(leader.startCommands(2));
   },
-};
-
-export const COMPACTION_RULES: readonly Rule[] = [
-  discardsEntries,
-  keepsIndexes,
-  toleratesOldAppends,
-  votesAfterSnapshot,
-  restartsFromSnapshot,
-  leadsAfterSnapshot,
-];
+});

@@ -26,6 +26,9 @@ import {
   voteRequestAfter,
 } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const ELECTION_RULES: Rule[] = [];
+
 const SIZES = [3, 4, 5];
 
 /** The votes that a candidate needs besides its own. */
@@ -36,7 +39,7 @@ async function awaitFirstElection(script: Script): Promise<void> {
   script.require(hasBegun, `${script.name} started no election in 5 s`);
 }
 
-const winsWithMajority: Rule = {
+ELECTION_RULES.push({
   title: "the votes of a majority make a leader",
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate leads as soon as more than half of all servers have voted for it. Its own vote counts, and it does not wait for the rest.",
@@ -54,9 +57,9 @@ const winsWithMajority: Rule = {
       );
     }
   },
-};
+});
 
-const needsMajority: Rule = {
+ELECTION_RULES.push({
   title: "fewer votes than a majority make no leader",
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate needs granted votes from more than half of all servers, all in one term. A refusal is no vote.",
@@ -75,9 +78,9 @@ const needsMajority: Rule = {
       );
     }
   },
-};
+});
 
-const ignoresOldVotes: Rule = {
+ELECTION_RULES.push({
   title: "a vote of an earlier term does not count",
   place: "Figure 2, rules for candidates; §5.1",
   says: "A vote is valid only in the term of its request. The term can change while the candidate awaits the reply.",
@@ -99,9 +102,9 @@ const ignoresOldVotes: Rule = {
       script.check(!leads, `${script.name} leads term ${script.term} with votes of term ${term}`);
     }
   },
-};
+});
 
-const candidateYields: Rule = {
+ELECTION_RULES.push({
   title: "a candidate yields to the leader of its term",
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate that receives AppendEntries of its own term becomes a follower, and a follower counts no votes.",
@@ -109,9 +112,9 @@ const candidateYields: Rule = {
     const script = begin();
     await expectToYield(script, (term) => appendRequest(script, term));
   },
-};
+});
 
-const sendsHeartbeats: Rule = {
+ELECTION_RULES.push({
   title: "a leader sends heartbeats to every follower",
   place: "Figure 2, rules for leaders; §5.2",
   says: "A leader sends AppendEntries to each server more often than the election timeout, also while another server does not reply. Its own election timer starts no election.",
@@ -162,7 +165,7 @@ const sendsHeartbeats: Rule = {
       );
     }
   },
-};
+});
 
 /**
  * Whether a follower ignores candidates while it hears from a leader (§6). Such a server may also ignore them as a
@@ -177,7 +180,7 @@ async function isSticky(begin: Begin): Promise<boolean> {
   return reply.term === leaderTerm;
 }
 
-const stepsDownOnRequest: Rule = {
+ELECTION_RULES.push({
   title: "a request of a newer term deposes a leader",
   place: "Figure 2, rules for all servers; §5.1",
   says: "A leader that sees a term above currentTerm adopts it, becomes a follower, and stops sending AppendEntries.",
@@ -190,9 +193,9 @@ const stepsDownOnRequest: Rule = {
       await expectFollower(script, term);
     }
   },
-};
+});
 
-const outlastsOldRequests: Rule = {
+ELECTION_RULES.push({
   title: "a request of an older term does not depose a leader",
   place: "Figure 2, step 1 of both RPCs; §5.1",
   says: "A request of an older term changes nothing. Neither does a rival's RequestVote in the leader's own term.",
@@ -211,9 +214,9 @@ const outlastsOldRequests: Rule = {
       );
     }
   },
-};
+});
 
-const adoptsTermOfReply: Rule = {
+ELECTION_RULES.push({
   title: "a server adopts the newer term of a reply",
   place: "Figure 2, rules for all servers; §5.1",
   says: "If a reply has a term above currentTerm, a candidate or leader adopts that term and becomes a follower.",
@@ -235,9 +238,9 @@ const adoptsTermOfReply: Rule = {
     asLeader.require(hasReply, `${asLeader.name} sent S2 no heartbeat in 5 s`);
     await expectFollower(asLeader, followerTerm);
   },
-};
+});
 
-const timesOutAfterLeading: Rule = {
+ELECTION_RULES.push({
   title: "a deposed leader has an election timer again",
   place: "Figure 2, rules for followers; §5.2",
   says: "A leader that steps down is a follower, so it starts an election if it hears from no leader. If its timer has stopped while it led, it starts the timer again.",
@@ -255,9 +258,9 @@ const timesOutAfterLeading: Rule = {
       `${script.name} stepped down in term ${term}, and started no election in 5 s without a leader`,
     );
   },
-};
+});
 
-const stopsWhenKilled: Rule = {
+ELECTION_RULES.push({
   title: "a killed server falls silent",
   place: "the labs' contract for kill()",
   says: "After kill(), a server closes applyCh, and its loops end.",
@@ -276,17 +279,4 @@ const stopsWhenKilled: Rule = {
       script.check(calls.length === before, `${name} still sends requests 5 s after kill()`, calls.at(-1));
     }
   },
-};
-
-export const ELECTION_RULES: readonly Rule[] = [
-  winsWithMajority,
-  needsMajority,
-  ignoresOldVotes,
-  candidateYields,
-  sendsHeartbeats,
-  stepsDownOnRequest,
-  outlastsOldRequests,
-  adoptsTermOfReply,
-  timesOutAfterLeading,
-  stopsWhenKilled,
-];
+});

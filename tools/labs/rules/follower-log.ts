@@ -22,7 +22,10 @@ import {
 } from "./steps.js";
 import { describeLog } from "./transcript.js";
 
-const appendsEntries: Rule = {
+/** The rules run in the order in which this file adds them. */
+export const FOLLOWER_RULES: Rule[] = [];
+
+FOLLOWER_RULES.push({
   title: "a follower appends entries that follow its log",
   place: "Figure 2, AppendEntries RPC, steps 2 and 4",
   says: "If the follower has an entry of prevLogTerm at prevLogIndex, it appends the new entries and replies true. Index 0 always matches.",
@@ -40,9 +43,9 @@ const appendsEntries: Rule = {
       script.check(isAccepted, `${script.name} refused a request with prevLogIndex ${after}, where its log should end`);
     }
   },
-};
+});
 
-const checksConsistency: Rule = {
+FOLLOWER_RULES.push({
   title: "a follower refuses entries that do not follow its log",
   place: "Figure 2, AppendEntries RPC, step 2; §5.3",
   says: "If the follower has no entry of prevLogTerm at prevLogIndex, it replies false. That also holds for a heartbeat.",
@@ -74,9 +77,9 @@ const checksConsistency: Rule = {
       }
     }
   },
-};
+});
 
-const reportsLastEntry: Rule = {
+FOLLOWER_RULES.push({
   title: "a candidate reports its last entry",
   place: "Figure 2, RequestVote RPC, arguments",
   says: "lastLogIndex and lastLogTerm describe the last entry of the candidate's log, whether or not it is committed.",
@@ -86,9 +89,29 @@ const reportsLastEntry: Rule = {
     await load(script, 7, log);
     await expectLastEntry(script, log);
   },
-};
+});
 
-const appendsOnce: Rule = {
+FOLLOWER_RULES.push({
+  title: "a late request removes no entries",
+  place: "Figure 2, AppendEntries RPC, step 3; §5.3",
+  says: "A follower deletes entries only if one conflicts with a new entry. The leader may already have counted those that follow a late request.",
+  async play(begin) {
+    const log = [1, 2, 2, 2];
+    for (const [after, upTo] of [
+      [0, 2],
+      [1, 3],
+      [2, 2],
+      [0, 0],
+    ] as const) {
+      const script = begin();
+      await load(script, 2, log);
+      await append(script, 2, log, { after, upTo });
+      await expectLog(script, log);
+    }
+  },
+});
+
+FOLLOWER_RULES.push({
   title: "a follower appends only the entries that it lacks",
   place: "Figure 2, AppendEntries RPC, step 4",
   says: "A request can arrive twice, or overlap an earlier one. The follower accepts it, and appends only what is not in its log yet.",
@@ -107,29 +130,9 @@ const appendsOnce: Rule = {
       await expectLog(script, log.slice(0, upTo));
     }
   },
-};
+});
 
-const keepsEntries: Rule = {
-  title: "a late request removes no entries",
-  place: "Figure 2, AppendEntries RPC, step 3; §5.3",
-  says: "A follower deletes entries only if one conflicts with a new entry. The leader may already have counted those that follow a late request.",
-  async play(begin) {
-    const log = [1, 2, 2, 2];
-    for (const [after, upTo] of [
-      [0, 2],
-      [1, 3],
-      [2, 2],
-      [0, 0],
-    ] as const) {
-      const script = begin();
-      await load(script, 2, log);
-      await append(script, 2, log, { after, upTo });
-      await expectLog(script, log);
-    }
-  },
-};
-
-const replacesConflicts: Rule = {
+FOLLOWER_RULES.push({
   title: "a conflict removes the entry and all that follow it",
   place: "Figure 2, AppendEntries RPC, steps 3 and 4; §5.3",
   says: "If a new entry has the index of an existing one but another term, the follower deletes that entry and all after it, and then appends.",
@@ -151,9 +154,9 @@ const replacesConflicts: Rule = {
       await expectLastEntry(script, leader);
     }
   },
-};
+});
 
-const refusalKeepsLog: Rule = {
+FOLLOWER_RULES.push({
   title: "a refused request adds no entries",
   place: "Figure 2, AppendEntries RPC, steps 1 and 2",
   says: "A follower that replies false, for an older term or for a missing entry, neither stores the request's entries nor commits.",
@@ -176,9 +179,9 @@ const refusalKeepsLog: Rule = {
     await append(script, 2, conflictingLog, { after: 2, commit: 2 });
     await expectAppliedAtMost(script, conflictingLog, 0);
   },
-};
+});
 
-const mismatchResetsTimer: Rule = {
+FOLLOWER_RULES.push({
   title: "the leader resets the timer of a follower that is behind",
   place: "Figure 2, rules for followers; §5.2",
   says: "Every AppendEntries from the current leader resets the election timer, also one that fails the consistency check.",
@@ -186,9 +189,9 @@ const mismatchResetsTimer: Rule = {
     const script = begin();
     await expectTimerReset(script, appendRequest(script, 2, [1, 2], { after: 2 }), "a request from its leader");
   },
-};
+});
 
-const appliesCommitted: Rule = {
+FOLLOWER_RULES.push({
   title: "a follower applies committed entries once and in order",
   place: "Figure 2, AppendEntries RPC, step 5, and rules for all servers",
   says: "commitIndex follows leaderCommit upwards, never downwards. Each entry up to it goes to applyCh once, with its index and its own term.",
@@ -210,9 +213,9 @@ const appliesCommitted: Rule = {
     await load(script, newTerm(script), log, { after: 4, commit: 5 });
     await expectApplied(script, log, 5);
   },
-};
+});
 
-const commitsOnlyChecked: Rule = {
+FOLLOWER_RULES.push({
   title: "a follower commits no further than the request reaches",
   place: "Figure 2, AppendEntries RPC, step 5",
   says: "commitIndex becomes min(leaderCommit, index of the last new entry). The follower's entries after that may differ from the leader's.",
@@ -236,7 +239,7 @@ const commitsOnlyChecked: Rule = {
       }
     }
   },
-};
+});
 
 /**
  * Checks the vote for candidates whose last index and last term are each lower, equal or higher than those of `own`.
@@ -266,14 +269,14 @@ export async function expectVotesByLog(
 
 const OWN_LOG = [1, 1, 3, 3];
 
-const comparesLogs: Rule = {
+FOLLOWER_RULES.push({
   title: "only a candidate with an up-to-date log gets the vote",
   place: "Figure 2, RequestVote RPC, step 2; §5.4.1",
   says: "The log whose last entry has the later term is more up-to-date. With equal terms, the longer one is. A log that is as good as the voter's suffices.",
   play: (begin) => expectVotesByLog(begin, OWN_LOG, (script) => load(script, 5, OWN_LOG)),
-};
+});
 
-const outdatedCandidate: Rule = {
+FOLLOWER_RULES.push({
   title: "an outdated candidate changes only the term",
   place: "Figure 2, RequestVote RPC, and rules for all servers and for followers",
   says: "A server that refuses a candidate for its log adopts the newer term. It keeps its vote free, and its election timer runs on.",
@@ -295,19 +298,4 @@ const outdatedCandidate: Rule = {
       }
     }
   },
-};
-
-export const FOLLOWER_RULES: readonly Rule[] = [
-  appendsEntries,
-  checksConsistency,
-  reportsLastEntry,
-  keepsEntries,
-  appendsOnce,
-  replacesConflicts,
-  refusalKeepsLog,
-  mismatchResetsTimer,
-  appliesCommitted,
-  commitsOnlyChecked,
-  comparesLogs,
-  outdatedCandidate,
-];
+});

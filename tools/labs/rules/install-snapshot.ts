@@ -22,6 +22,9 @@ import {
   snapshotRequest,
 } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const INSTALL_RULES: Rule[] = [];
+
 /** The leader's log. */
 const LOG: Terms = [1, 1, 2, 3, 4, 4];
 const LAST_LOG_TERM = 4;
@@ -42,7 +45,7 @@ async function expectToGoOn(script: Script, after: number): Promise<void> {
   await expectApplied(script, LOG, LOG.length);
 }
 
-const installs: Rule = {
+INSTALL_RULES.push({
   title: "a follower installs a snapshot that is ahead of its log",
   place: "Figure 13, steps 7 and 8",
   says: "The follower discards its log and sends the snapshot to applyCh. Its log and the entries that it applies continue after lastIncludedIndex.",
@@ -59,9 +62,9 @@ const installs: Rule = {
       await expectToGoOn(script, INSTALL_INDEX);
     }
   },
-};
+});
 
-const replacesConflictingLog: Rule = {
+INSTALL_RULES.push({
   title: "a snapshot replaces a log that conflicts with it",
   place: "Figure 13, step 7",
   says: "If the entry at lastIncludedIndex has another term than lastIncludedTerm, the follower discards its entire log.",
@@ -74,9 +77,9 @@ const replacesConflictingLog: Rule = {
       await expectApplied(script, LOG, INSTALL_INDEX);
     }
   },
-};
+});
 
-const keepsMatchingSuffix: Rule = {
+INSTALL_RULES.push({
   title: "entries that follow a matching snapshot stay",
   place: "Figure 13, step 6",
   says: "If the follower has the snapshot's last entry, it keeps the entries after it. The leader may already have counted them.",
@@ -94,9 +97,25 @@ const keepsMatchingSuffix: Rule = {
       await expectToGoOn(script, LOG.length);
     }
   },
-};
+});
 
-const neverStepsBack: Rule = {
+INSTALL_RULES.push({
+  title: "an installed snapshot survives a restart",
+  place: "Figure 13, step 5",
+  says: "Before it replies, the follower saves the snapshot together with its new state.",
+  async play(begin) {
+    const script = begin();
+    await load(script, LEADER_TERM, [1, 1]);
+    const reply = await script.send(snapshotRequest(script, LEADER_TERM, LOG, INSTALL_INDEX));
+    // `reply.disk` is what the server had stored when it replied.
+    script.restart(reply.disk);
+    checkStoredSnapshot(script, INSTALL_INDEX);
+    await expectLog(script, LOG_IN_SNAPSHOT);
+    await expectToGoOn(script, INSTALL_INDEX);
+  },
+});
+
+INSTALL_RULES.push({
   title: "a late snapshot does not take the service back",
   place: "Figure 13, steps 5 and 6; Figure 2, lastApplied",
   says: "InstallSnapshot can arrive late or twice. A snapshot goes to applyCh only if it is ahead of what the server has applied, and it never replaces a newer one.",
@@ -128,25 +147,9 @@ const neverStepsBack: Rule = {
       await expectToGoOn(script, applied);
     }
   },
-};
+});
 
-const savesSnapshot: Rule = {
-  title: "an installed snapshot survives a restart",
-  place: "Figure 13, step 5",
-  says: "Before it replies, the follower saves the snapshot together with its new state.",
-  async play(begin) {
-    const script = begin();
-    await load(script, LEADER_TERM, [1, 1]);
-    const reply = await script.send(snapshotRequest(script, LEADER_TERM, LOG, INSTALL_INDEX));
-    // `reply.disk` is what the server had stored when it replied.
-    script.restart(reply.disk);
-    checkStoredSnapshot(script, INSTALL_INDEX);
-    await expectLog(script, LOG_IN_SNAPSHOT);
-    await expectToGoOn(script, INSTALL_INDEX);
-  },
-};
-
-const ignoresLateSnapshotCall: Rule = {
+INSTALL_RULES.push({
   title: "a late snapshot() does not replace a newer snapshot",
   place: "Figure 13, step 5; §7",
   says: "The service may call snapshot() for an index that an installed snapshot already covers. The server ignores that call.",
@@ -160,9 +163,9 @@ const ignoresLateSnapshotCall: Rule = {
     checkStoredSnapshot(script, INSTALL_INDEX);
     await expectToGoOn(script, INSTALL_INDEX);
   },
-};
+});
 
-const refusesOldTerm: Rule = {
+INSTALL_RULES.push({
   title: "an InstallSnapshot of an older term is ignored",
   place: "Figure 13, step 1",
   says: "If the request's term is below currentTerm, the server replies at once with its own term. Its log and its election timer stay as they are.",
@@ -176,9 +179,9 @@ const refusesOldTerm: Rule = {
     await expectAppliedAtMost(script, LOG, 0);
     await expectLog(script, [1]);
   },
-};
+});
 
-const countsAsLeader: Rule = {
+INSTALL_RULES.push({
   title: "InstallSnapshot counts as a message from the leader",
   place: "Figure 13; Figure 2, rules for all servers and for candidates",
   says: "As with AppendEntries, the receiver adopts and saves a newer term, becomes a follower, and resets its election timer.",
@@ -213,9 +216,9 @@ const countsAsLeader: Rule = {
     await leader.send(snapshotRequest(leader, newer, LOG, INSTALL_INDEX));
     await expectFollower(leader, newer);
   },
-};
+});
 
-const overtakesNoEntry: Rule = {
+INSTALL_RULES.push({
   title: "a snapshot does not overtake entries on their way to applyCh",
   place: "Figure 13, step 8; Figure 2, lastApplied",
   says: "An applier that pauses between the entries of a batch can be interrupted by InstallSnapshot. The entries that the snapshot covers must not follow it on applyCh. Read lastApplied again after each pause, or send both from one place.",
@@ -236,16 +239,4 @@ const overtakesNoEntry: Rule = {
       await expectApplied(script, log, log.length);
     }
   },
-};
-
-export const INSTALL_RULES: readonly Rule[] = [
-  installs,
-  replacesConflictingLog,
-  keepsMatchingSuffix,
-  savesSnapshot,
-  neverStepsBack,
-  ignoresLateSnapshotCall,
-  refusesOldTerm,
-  countsAsLeader,
-  overtakesNoEntry,
-];
+});

@@ -23,6 +23,9 @@ import {
   SEND_MS,
 } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const LEADER_RULES: Rule[] = [];
+
 /** The followers that make a majority together with the leader. */
 const followersNeeded = (size: number): number => Math.floor(size / 2);
 
@@ -39,7 +42,7 @@ async function isolateOnceHeld(script: Script): Promise<Call[]> {
   return script.held;
 }
 
-const refusesStart: Rule = {
+LEADER_RULES.push({
   title: "only a leader accepts a command",
   place: "Figure 2, rules for leaders; §5.1",
   says: "On a follower or candidate, start() returns isLeader: false and leaves the log alone.",
@@ -54,9 +57,9 @@ const refusesStart: Rule = {
       await expectLastEntry(script, [1, 2]);
     }
   },
-};
+});
 
-const sendsCommands: Rule = {
+LEADER_RULES.push({
   title: "a leader appends a command and sends it to all followers",
   place: "Figure 2, rules for leaders; §5.3",
   says: "start() appends an entry of currentTerm, and returns its index and term. The first index is 1. AppendEntries carries the entry at that index.",
@@ -94,9 +97,9 @@ const sendsCommands: Rule = {
       }
     }
   },
-};
+});
 
-const commitsAtMajority: Rule = {
+LEADER_RULES.push({
   title: "a leader commits what a majority stores",
   place: "Figure 2, rules for leaders; §5.3",
   says: "Once more than half of all servers, including the leader, store an entry of its term, the leader commits and applies up to that entry.",
@@ -109,9 +112,9 @@ const commitsAtMajority: Rule = {
       await leader.expectCommit(leader.startCommands(3));
     }
   },
-};
+});
 
-const announcesCommit: Rule = {
+LEADER_RULES.push({
   title: "a leader tells its followers what is committed",
   place: "Figure 2, AppendEntries RPC, arguments; §5.3",
   says: "Each AppendEntries, also a heartbeat, carries the leader's commitIndex as leaderCommit.",
@@ -121,7 +124,7 @@ const announcesCommit: Rule = {
     await leader.expectFollowersToApply(leader.startCommands(2));
 
     // An entry that only a minority stores must not be announced. If the leader has also applied it, its commitIndex is
-    // wrong and not its announcement, which `needsMajority` reports.
+    // wrong and not its announcement, which the rule about a minority reports.
     const minority = begin({ size: 5 });
     const minorityLeader = await elect(minority, only(0));
     const index = minorityLeader.startCommands(1);
@@ -133,9 +136,9 @@ const announcesCommit: Rule = {
       early,
     );
   },
-};
+});
 
-const appliesFalsyCommands: Rule = {
+LEADER_RULES.push({
   title: "a falsy command is a command too",
   place: "Figure 2, rules for all servers; the labs' contract for start()",
   says: 'Raft does not interpret commands. It replicates and applies 0, "" and false like any other value.',
@@ -152,9 +155,9 @@ const appliesFalsyCommands: Rule = {
     await leader.expectCommit(last);
     await leader.expectFollowersToApply(last);
   },
-};
+});
 
-const needsMajority: Rule = {
+LEADER_RULES.push({
   title: "a leader commits nothing that only a minority stores",
   place: "Figure 2, rules for leaders; §5.3",
   says: "commitIndex advances to N only if more than half of all servers have matchIndex ≥ N, compared as numbers.",
@@ -186,14 +189,14 @@ const needsMajority: Rule = {
       await leader.expectNoEarlyCommit();
     }
   },
-};
+});
 
 /** Holds the reply to each AppendEntries that reaches `index`, and answers all other calls. */
 function holdFrom(index: number): Script["followers"] {
   return (_peer, request) => (request?.rpc === "AppendEntries" && lastIndexOf(request) >= index ? "hold" : "answer");
 }
 
-const countsOnlyWhatWasSent: Rule = {
+LEADER_RULES.push({
   title: "a reply confirms only the entries of its request",
   place: "Figure 2, rules for leaders; §5.3",
   says: "After a success, matchIndex is the request's prevLogIndex plus the number of its entries. The log may have grown since it was sent.",
@@ -219,9 +222,9 @@ const countsOnlyWhatWasSent: Rule = {
       await leader.expectNoEarlyCommit();
     }
   },
-};
+});
 
-const retriesLostEntries: Rule = {
+LEADER_RULES.push({
   title: "a leader sends lost entries again",
   place: "Figure 2, rules for leaders; §5.3, §5.5",
   says: "A leader retries AppendEntries until every follower stores all entries, even after they are committed.",
@@ -235,7 +238,7 @@ const retriesLostEntries: Rule = {
     script.followers = only(0, 2);
     await leader.expectFollowersToApply(index);
   },
-};
+});
 
 const FIGURE_7_LEADER = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
 const FIGURE_7_FOLLOWERS: readonly Terms[] = [
@@ -247,7 +250,7 @@ const FIGURE_7_FOLLOWERS: readonly Terms[] = [
   [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
 ];
 
-const repairsLogs: Rule = {
+LEADER_RULES.push({
   title: "a leader repairs logs that differ from its own",
   place: "Figure 2, rules for leaders; §5.3, Figure 7",
   says: "After a refusal, the leader lowers nextIndex and tries again, until the follower's log matches. It never changes its own log.",
@@ -265,9 +268,9 @@ const repairsLogs: Rule = {
       await leader.expectFollowersToApply(leader.startCommands(1));
     }
   },
-};
+});
 
-const survivesLateReplies: Rule = {
+LEADER_RULES.push({
   title: "late replies do not derail replication",
   place: "Figure 2, state of leaders; §5.3",
   says: "Replies can arrive in any order. A refusal confirms nothing, and after a late reply nextIndex still points into the log.",
@@ -296,7 +299,7 @@ const survivesLateReplies: Rule = {
     await second.release(refusals);
     await lonely.expectNoEarlyCommit();
   },
-};
+});
 
 /** Checks that the leader has applied nothing, unless a majority stores an entry that follows `oldLog`. */
 function checkOldEntriesWait(script: Script, leader: Leadership, oldLog: Terms): void {
@@ -307,7 +310,7 @@ function checkOldEntriesWait(script: Script, leader: Leadership, oldLog: Terms):
   );
 }
 
-const commitsOwnTermOnly: Rule = {
+LEADER_RULES.push({
   title: "a leader counts copies only for entries of its own term",
   place: "Figure 2, rules for leaders; §5.4.2, Figure 8",
   says: "commitIndex advances to N only if log[N].term is currentTerm. Older entries are committed together with such an entry.",
@@ -334,9 +337,9 @@ const commitsOwnTermOnly: Rule = {
     await second.sleep(APPLY_MS);
     checkOldEntriesWait(second, lonely, own);
   },
-};
+});
 
-const stopsReplicating: Rule = {
+LEADER_RULES.push({
   title: "a deposed leader stops replicating",
   place: "Figure 2, rules for all servers; §5.1",
   says: "Only the leader of a term sends AppendEntries in it. The role can change during any await, so check it before each send or retry.",
@@ -352,7 +355,7 @@ const stopsReplicating: Rule = {
     await script.release(refusals);
     await expectFollower(script, term);
   },
-};
+});
 
 /** Lets the server lead twice. In between, another leader replaces its entries, which only S0 has received. */
 async function leadTwice(script: Script, oldReplies: "answer" | "hold"): Promise<void> {
@@ -376,33 +379,16 @@ async function leadTwice(script: Script, oldReplies: "answer" | "hold"): Promise
   await second.expectNoEarlyCommit();
 }
 
-const resetsProgress: Rule = {
+LEADER_RULES.push({
   title: "a new leader forgets the progress of its earlier terms",
   place: "Figure 2, state of leaders",
   says: "nextIndex and matchIndex are reinitialized after each election, because the entries that a follower once confirmed may have been replaced.",
   play: (begin) => leadTwice(begin({ size: 5 }), "answer"),
-};
+});
 
-const ignoresOldReplies: Rule = {
+LEADER_RULES.push({
   title: "a leader ignores replies of its earlier terms",
   place: "Figure 2, rules for leaders; §5.1",
   says: "A reply counts only if the server still leads the term of the request. Being the leader again is not enough.",
   play: (begin) => leadTwice(begin({ size: 5 }), "hold"),
-};
-
-export const LEADER_RULES: readonly Rule[] = [
-  refusesStart,
-  sendsCommands,
-  commitsAtMajority,
-  announcesCommit,
-  appliesFalsyCommands,
-  needsMajority,
-  countsOnlyWhatWasSent,
-  retriesLostEntries,
-  repairsLogs,
-  survivesLateReplies,
-  commitsOwnTermOnly,
-  stopsReplicating,
-  resetsProgress,
-  ignoresOldReplies,
-];
+});

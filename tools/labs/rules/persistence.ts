@@ -20,9 +20,12 @@ import {
   voteRequest,
 } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const PERSISTENCE_RULES: Rule[] = [];
+
 const PLACE = "Figure 2, persistent state";
 
-const savesTermOfRequest: Rule = {
+PERSISTENCE_RULES.push({
   title: "the term of a request survives a restart",
   place: PLACE,
   says: "A server saves currentTerm before it replies, also if it refuses the request, and restores it when it starts.",
@@ -37,9 +40,9 @@ const savesTermOfRequest: Rule = {
     const term = newTerm(script);
     await expectTermAfterRestart(script, await script.send(voteRequest(0, term)), term);
   },
-};
+});
 
-const savesTermOfReply: Rule = {
+PERSISTENCE_RULES.push({
   title: "the term of a reply survives a restart",
   place: PLACE,
   says: "A server that adopts the term of a reply saves it before it answers any request in that term.",
@@ -61,14 +64,14 @@ const savesTermOfReply: Rule = {
       await expectTermAfterRestart(script, await append(script, term), term);
     }
   },
-};
+});
 
 async function expectVoteKept(script: Script, term: number, chosen: string): Promise<void> {
   const { isAccepted } = await script.send(voteRequest(2, term, [1]));
   script.check(!isAccepted, `${script.name} voted for ${chosen} in term ${term}, and for S2 after a restart`);
 }
 
-const savesVote: Rule = {
+PERSISTENCE_RULES.push({
   title: "a vote survives a restart",
   place: PLACE,
   says: "A server saves votedFor before it grants a vote, and restores it when it starts. A votedFor of 0 is falsy, but still a vote.",
@@ -85,9 +88,9 @@ const savesVote: Rule = {
       await expectVoteKept(script, term, "S0");
     }
   },
-};
+});
 
-const savesCandidacy: Rule = {
+PERSISTENCE_RULES.push({
   title: "a candidate's term and own vote survive a restart",
   place: `${PLACE}, and rules for candidates`,
   says: "A candidate saves its new term and its vote for itself when it starts an election.",
@@ -98,9 +101,9 @@ const savesCandidacy: Rule = {
     await expectTermAfterRestart(script, call, call.request.term);
     await expectVoteKept(script, call.request.term, "itself");
   },
-};
+});
 
-const savesFollowerLog: Rule = {
+PERSISTENCE_RULES.push({
   title: "a follower's log survives a restart",
   place: PLACE,
   says: "A follower saves its log before it confirms entries, also if the log has not grown, and restores it when it starts.",
@@ -121,9 +124,9 @@ const savesFollowerLog: Rule = {
       await expectLog(script, log);
     }
   },
-};
+});
 
-const savesLeaderLog: Rule = {
+PERSISTENCE_RULES.push({
   title: "a leader's log survives a restart",
   place: PLACE,
   says: "A leader saves a new entry before it counts its own copy. After a restart it is a follower.",
@@ -139,9 +142,9 @@ const savesLeaderLog: Rule = {
       Array.from({ length: index }, () => leader.term),
     );
   },
-};
+});
 
-const appliesAgain: Rule = {
+PERSISTENCE_RULES.push({
   title: "a restarted server applies its log again",
   place: "Figure 2, volatile state on all servers",
   says: "The service loses its state in a crash. So lastApplied starts at 0, and the server applies the committed entries again, and only those.",
@@ -155,14 +158,4 @@ const appliesAgain: Rule = {
     await load(script, newTerm(script), log, { after: 4, commit: 3 });
     await expectApplied(script, log, 3);
   },
-};
-
-export const PERSISTENCE_RULES: readonly Rule[] = [
-  savesTermOfRequest,
-  savesTermOfReply,
-  savesVote,
-  savesCandidacy,
-  savesFollowerLog,
-  savesLeaderLog,
-  appliesAgain,
-];
+});

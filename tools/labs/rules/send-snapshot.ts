@@ -21,6 +21,9 @@ import {
   snapshotRequest,
 } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const SEND_SNAPSHOT_RULES: Rule[] = [];
+
 /** Long enough for a leader that steps back by one entry per heartbeat. */
 const BACKTRACK_LIMIT_MS = 4 * ELECTION_LIMIT_MS;
 
@@ -47,7 +50,7 @@ async function sendFirstSnapshot(script: Script, fate: Fate): Promise<Leadership
   return leader;
 }
 
-const sendsSnapshot: Rule = {
+SEND_SNAPSHOT_RULES.push({
   title: "a leader sends its snapshot in place of discarded entries",
   place: "§7; Figure 13, arguments",
   says: "If a follower needs an entry that the leader has discarded, the leader sends its stored snapshot with the index and term of its last entry. That snapshot may date from before a restart, or come from an earlier leader.",
@@ -88,9 +91,9 @@ const sendsSnapshot: Rule = {
       );
     }
   },
-};
+});
 
-const continuesWithEntries: Rule = {
+SEND_SNAPSHOT_RULES.push({
   title: "entries follow the snapshot",
   place: "§7; Figure 2, rules for leaders",
   says: "After the reply to InstallSnapshot, the leader continues at lastIncludedIndex + 1. Without a reply it tries again.",
@@ -114,9 +117,9 @@ const continuesWithEntries: Rule = {
     script.followers = only(0, 2);
     await leader.expectFollowersToApply(leader.startCommands(1));
   },
-};
+});
 
-const confirmsOnlySnapshot: Rule = {
+SEND_SNAPSHOT_RULES.push({
   title: "the reply to InstallSnapshot confirms only the snapshot",
   place: "Figure 2, rules for leaders; §7",
   says: "The reply raises matchIndex to the request's lastIncludedIndex, and no further. It counts only in the term of the request.",
@@ -134,9 +137,9 @@ const confirmsOnlySnapshot: Rule = {
       await leader.expectNoEarlyCommit();
     }
   },
-};
+});
 
-const ignoresOldSnapshotReply: Rule = {
+SEND_SNAPSHOT_RULES.push({
   title: "a leader ignores a reply to InstallSnapshot of its earlier term",
   place: "Figure 13, step 1; Figure 2, rules for leaders",
   says: "A reply counts only if the server still leads the term of the request. The follower may have refused the snapshot, and then still needs it.",
@@ -164,9 +167,9 @@ const ignoresOldSnapshotReply: Rule = {
     script.followers = only(0, 2);
     await leader.expectFollowersToApply(leader.startCommands(1));
   },
-};
+});
 
-const stepsDownOnReply: Rule = {
+SEND_SNAPSHOT_RULES.push({
   title: "a newer term in the reply to InstallSnapshot deposes the leader",
   place: "Figure 13, results; Figure 2, rules for all servers",
   says: "If a reply has a term above currentTerm, the leader adopts that term and becomes a follower.",
@@ -177,12 +180,4 @@ const stepsDownOnReply: Rule = {
     await script.release(script.held, { term, isAccepted: false });
     await expectFollower(script, term);
   },
-};
-
-export const SEND_SNAPSHOT_RULES: readonly Rule[] = [
-  sendsSnapshot,
-  continuesWithEntries,
-  confirmsOnlySnapshot,
-  ignoresOldSnapshotReply,
-  stepsDownOnReply,
-];
+});

@@ -18,13 +18,16 @@ import {
   voteRequestAfter,
 } from "./steps.js";
 
+/** The rules run in the order in which this file adds them. */
+export const VOTE_RULES: Rule[] = [];
+
 /**
  * A timeout counts as not random after this many equal ones in a row. The number is high, because a server that checks
  * its timer only rarely may show just two different timeouts.
  */
 const EQUAL_TIMEOUTS = 25;
 
-const startsElection: Rule = {
+VOTE_RULES.push({
   title: "a follower that hears nothing starts an election",
   place: "Figure 2, rules for followers and candidates; §5.2",
   says: "After an election timeout, a follower increments its term and sends RequestVote to all other servers in parallel.",
@@ -63,9 +66,9 @@ const startsElection: Rule = {
       );
     }
   },
-};
+});
 
-const countsOwnVoteOnce: Rule = {
+VOTE_RULES.push({
   title: "a candidate's own vote counts once",
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate does not lead without a vote from another server. `peers` includes the server itself, so it must not both count its own vote and request it.",
@@ -77,9 +80,9 @@ const countsOwnVoteOnce: Rule = {
     const hasLed = await script.until(REACTION_MS, () => script.isLeader || findHeartbeat() !== undefined);
     script.check(!hasLed, `${script.name} became the leader, although no other server has replied`, findHeartbeat());
   },
-};
+});
 
-const retriesElection: Rule = {
+VOTE_RULES.push({
   title: "a candidate tries again after a random timeout",
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate resets its election timer to a new random timeout. If that elapses, it starts an election in the next term.",
@@ -103,9 +106,9 @@ const retriesElection: Rule = {
     const examplesForReport = elections.slice(1, 4);
     script.check(gaps.size > 1, message, ...examplesForReport);
   },
-};
+});
 
-const adoptsTermOfRequest: Rule = {
+VOTE_RULES.push({
   title: "a server adopts the newer term of a request",
   place: "Figure 2, rules for all servers; §5.1",
   says: "If a request has a term above currentTerm, the server adopts that term, becomes a follower, and replies with it.",
@@ -119,9 +122,9 @@ const adoptsTermOfRequest: Rule = {
       await expectFollower(script, term);
     }
   },
-};
+});
 
-const grantsVote: Rule = {
+VOTE_RULES.push({
   title: "the first candidate of a term gets the vote",
   place: "Figure 2, RequestVote RPC, step 2",
   says: "votedFor is null in each new term. If it is null or the candidate, and the candidate's log is up-to-date, the server grants its vote.",
@@ -135,7 +138,7 @@ const grantsVote: Rule = {
       script.check((await script.send(request)).isAccepted, `${refused}, although it had voted for S${candidate}`);
     }
   },
-};
+});
 
 const refusesOldVoteRequest: Rule = {
   title: "a RequestVote of an older term is refused",
@@ -155,8 +158,9 @@ const refusesOldVoteRequest: Rule = {
     }
   },
 };
+VOTE_RULES.push(refusesOldVoteRequest);
 
-const refusesOldLeader: Rule = {
+VOTE_RULES.push({
   title: "an AppendEntries of an older term is refused",
   place: "Figure 2, AppendEntries RPC, step 1; §5.1",
   says: refusesOldVoteRequest.says,
@@ -167,7 +171,7 @@ const refusesOldLeader: Rule = {
     script.check(!reply.isAccepted, `${script.name} was in term 5, and accepted a request of term 4`);
     script.check(reply.term === 5, `${script.name} was in term 5, and replied with term ${reply.term}`);
   },
-};
+});
 
 async function expectRefusal(script: Script, rival: number, term: number, chosen: string, hint = ""): Promise<void> {
   const { isAccepted } = await script.send(voteRequest(rival, term));
@@ -190,7 +194,7 @@ async function expectLastingRefusal(script: Script, rival: number, term: number,
   if (script.term === term) await expectRefusal(script, rival, term, chosen);
 }
 
-const votesOnce: Rule = {
+VOTE_RULES.push({
   title: "a server votes for one candidate in a term",
   place: "Figure 2, RequestVote RPC, step 2; §5.2",
   says: "Once votedFor is set, the server refuses all other candidates until its term rises.",
@@ -213,9 +217,9 @@ const votesOnce: Rule = {
       await expectLastingRefusal(script, rival, term, `S${first}`);
     }
   },
-};
+});
 
-const votesForItself: Rule = {
+VOTE_RULES.push({
   title: "a candidate votes for itself",
   place: "Figure 2, rules for candidates; §5.2",
   says: "A candidate sets votedFor to itself, and keeps that vote for the whole term, even if it becomes a follower.",
@@ -230,9 +234,9 @@ const votesForItself: Rule = {
       await expectLastingRefusal(script, rival, term, "itself");
     }
   },
-};
+});
 
-const heartbeatResetsTimer: Rule = {
+VOTE_RULES.push({
   title: "a heartbeat resets the election timer",
   place: "Figure 2, rules for followers; §5.2",
   says: "A server starts no election while it receives AppendEntries from the current leader.",
@@ -243,9 +247,9 @@ const heartbeatResetsTimer: Rule = {
     const { term } = (await campaign(candidate)).request;
     await expectTimerReset(candidate, appendRequest(candidate, term), "a heartbeat");
   },
-};
+});
 
-const voteResetsTimer: Rule = {
+VOTE_RULES.push({
   title: "granting a vote resets the election timer",
   place: "Figure 2, rules for followers; §5.2",
   says: "A follower starts an election only if a whole timeout passes in which it neither hears from the leader nor grants a vote.",
@@ -254,9 +258,9 @@ const voteResetsTimer: Rule = {
     await campaign(script);
     await expectTimerReset(script, voteRequest(0, newTerm(script)), "a RequestVote that it granted");
   },
-};
+});
 
-const refusalKeepsTimer: Rule = {
+VOTE_RULES.push({
   title: "a refused request does not reset the election timer",
   place: "Figure 2, rules for followers; §5.2",
   says: "Only the current leader and a granted vote postpone an election. Otherwise a server that cannot win could block all others.",
@@ -273,19 +277,4 @@ const refusalKeepsTimer: Rule = {
     await script.send(voteRequest(0, term));
     await expectNoTimerReset(script, voteRequest(2, term), "RequestVotes that it refused");
   },
-};
-
-export const VOTE_RULES: readonly Rule[] = [
-  startsElection,
-  countsOwnVoteOnce,
-  retriesElection,
-  adoptsTermOfRequest,
-  grantsVote,
-  refusesOldVoteRequest,
-  refusesOldLeader,
-  votesOnce,
-  votesForItself,
-  heartbeatResetsTimer,
-  voteResetsTimer,
-  refusalKeepsTimer,
-];
+});

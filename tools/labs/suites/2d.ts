@@ -60,7 +60,7 @@ async function snapshotRounds(
 
 /** All servers go down and come up again. */
 function restartAll(cluster: RaftCluster): void {
-  for (const i of cluster.all) cluster.crash1(i);
+  cluster.crashAll();
   for (const i of cluster.all) {
     cluster.start1(i);
     cluster.connect(i);

@@ -1,27 +1,15 @@
 // The lab tester's scripted tests of a key/value store, for the labs 3A, 3B and `kv`: one partition, and snapshots.
 
 import { checkSizes, largest } from "../checks/kv-checks.js";
-import { ELECTION_MS, type Lab, LabError } from "../lab.js";
+import { ELECTION_MS, LabError } from "../lab.js";
+import { startTask, type Task } from "../shards/waiting.js";
 import type { Suite } from "../test.js";
 import type { Reader, Workload } from "./kv-workloads.js";
 
-/** An operation that runs beside the test, and whether it has returned. */
-interface Pending {
-  readonly name: string;
-  done: boolean;
-}
-
-function inBackground(lab: Lab, name: string, operation: () => Promise<unknown>): Pending {
-  const pending = { name, done: false };
-  void lab.spawn(async () => {
-    await operation();
-    pending.done = true;
-  });
-  return pending;
-}
-
-function checkStillWaiting(pending: readonly Pending[]): void {
-  for (const { name, done } of pending) if (done) throw new LabError(`a ${name} in the minority completed`, "answers");
+function checkStillWaiting(pending: Readonly<Record<string, Task<unknown>>>): void {
+  for (const [name, task] of Object.entries(pending)) {
+    if (task.isDone()) throw new LabError(`a ${name} in the minority completed`, "answers");
+  }
 }
 
 /** Adds the test that only a majority makes progress, and that the minority's operations complete after the heal. */
@@ -55,16 +43,14 @@ export function onePartitionTest<C extends Reader>(
     lab.endStage();
 
     lab.beginStage(inMinority);
-    const pending = [
-      inBackground(lab, "put", () => write(writer, "1", "15")),
-      inBackground(lab, "get", () => reader.get("1")),
-    ];
+    const put = startTask(lab, () => write(writer, "1", "15"));
+    const get = startTask(lab, () => reader.get("1"));
     await lab.sleep(1000);
-    checkStillWaiting(pending);
+    checkStillWaiting({ put, get });
     await majorityClerk.check("1", "14");
     await write(majorityClerk, "1", "16");
     await majorityClerk.check("1", "16");
-    checkStillWaiting(pending);
+    checkStillWaiting({ put, get });
     lab.endStage();
 
     lab.beginStage(afterHeal);
@@ -72,9 +58,9 @@ export function onePartitionTest<C extends Reader>(
     cluster.connectClerks();
     await lab.sleep(ELECTION_MS);
     // MIT's version of this test misses a get that never returns. This version waits for both the put and the get.
-    for (let waited = 0; waited < timeoutMs && pending.some(({ done }) => !done); waited += 100) await lab.sleep(100);
-    for (const { name, done } of pending) {
-      if (!done) throw new LabError(`the ${name} did not complete after the heal`, "answers");
+    for (let waited = 0; waited < timeoutMs && !(put.isDone() && get.isDone()); waited += 100) await lab.sleep(100);
+    for (const [name, task] of Object.entries({ put, get })) {
+      if (!task.isDone()) throw new LabError(`the ${name} did not complete after the heal`, "answers");
     }
     await clerk.check("1", "15");
     lab.endStage();

@@ -9,6 +9,7 @@ import type { Suite } from "../test.js";
 import type { GenericTest, Reader, Store, Workload } from "./kv-workloads.js";
 
 const ROUNDS = 3;
+const ALL_FAULTS = { unreliable: true, crash: true, partitions: true };
 
 /** A title as the labs compose it. */
 function titleOf(test: GenericTest, part: string): string {
@@ -89,15 +90,8 @@ export function faultTests<C extends Reader>(suite: Suite, workload: Workload<C>
   genericTest(suite, workload, { clients: 5, servers: 5, crash: true });
   genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, crash: true });
   genericTest(suite, workload, { clients: 5, servers: 5, crash: true, partitions: true });
-  genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, crash: true, partitions: true });
-  genericTest(suite, workload, {
-    clients: 15,
-    servers: 7,
-    unreliable: true,
-    crash: true,
-    partitions: true,
-    randomKeys: true,
-  });
+  genericTest(suite, workload, { clients: 5, servers: 5, ...ALL_FAULTS });
+  genericTest(suite, workload, { clients: 15, servers: 7, ...ALL_FAULTS, randomKeys: true });
 }
 
 /** Adds the six generic tests with snapshots. */
@@ -107,23 +101,8 @@ export function snapshotFaultTests<C extends Reader>(suite: Suite, workload: Wor
   genericTest(suite, workload, { clients: 20, servers: 5, crash: true, maxRaftState });
   genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, maxRaftState });
   genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, crash: true, maxRaftState });
-  genericTest(suite, workload, {
-    clients: 5,
-    servers: 5,
-    unreliable: true,
-    crash: true,
-    partitions: true,
-    maxRaftState,
-  });
-  genericTest(suite, workload, {
-    clients: 15,
-    servers: 7,
-    unreliable: true,
-    crash: true,
-    partitions: true,
-    maxRaftState,
-    randomKeys: true,
-  });
+  genericTest(suite, workload, { clients: 5, servers: 5, ...ALL_FAULTS, maxRaftState });
+  genericTest(suite, workload, { clients: 15, servers: 7, ...ALL_FAULTS, maxRaftState, randomKeys: true });
 }
 
 /**
