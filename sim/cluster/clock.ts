@@ -54,15 +54,11 @@ export class MachineClock {
     // `now` is ahead of the raw time after a backward jump, or while the CPU is busy. The wall clock then shows the raw
     // time. A lead of less than 1 ms is taken for a rounding error.
     const agreesWithRaw = now - rawNow < 1;
-    return (agreesWithRaw ? now : rawNow) + this.#totalSuspendedMs();
+    return (agreesWithRaw ? now : rawNow) + this.suspendedMs();
   }
 
   /** @internal Returns the total time for which the machine has been suspended. */
   suspendedMs(): number {
-    return this.#totalSuspendedMs();
-  }
-
-  #totalSuspendedMs(): number {
     return this.#suspendedMs + (this.#suspendedAt === null ? 0 : this.#simClock.now() - this.#suspendedAt);
   }
 
@@ -70,7 +66,7 @@ export class MachineClock {
   setSuspended(isSuspended: boolean): void {
     if (isSuspended === (this.#suspendedAt !== null)) return;
     const baseMs = this.#rawNow();
-    this.#suspendedMs = this.#totalSuspendedMs();
+    this.#suspendedMs = this.suspendedMs();
     this.#suspendedAt = isSuspended ? this.#simClock.now() : null;
     this.#continueFrom(baseMs, this.#rate);
   }

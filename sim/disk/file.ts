@@ -28,17 +28,12 @@ class Content {
   }
 
   write(bytes: Uint8Array, position: number): void {
-    this.#extend(position + bytes.length);
+    this.grow(position + bytes.length);
     this.#bytes.set(bytes, position);
   }
 
-  /** Pads the content with zeros to at least `size` bytes. */
-  grow(size: number): void {
-    this.#extend(size);
-  }
-
   truncate(size: number): void {
-    if (size > this.size) this.#extend(size);
+    if (size > this.size) this.grow(size);
     this.#bytes.fill(0, size, this.size);
     this.size = size;
   }
@@ -52,7 +47,8 @@ class Content {
   }
 
   /** Bytes between the old end and the new one are zero. */
-  #extend(size: number): void {
+  /** Pads the content with zeros to at least `size` bytes. */
+  grow(size: number): void {
     if (size <= this.size) return;
     if (size > this.#bytes.length) {
       const grown = new Uint8Array(Math.max(size, 2 * this.#bytes.length, LEAST_BYTES));

@@ -132,19 +132,8 @@ export class LinkCall implements Handled {
 
   /** Waits for the sender's CPU, then for the link's bandwidth, and then calls `onTransmitted`. */
   private transmit(message: NetMessage, link: Link, onTransmitted: () => void): void {
-    const { pipe, from } = link;
-    const { bytesPerMs = Infinity } = link.conditions ?? this.network.conditions;
-    pipe.bytesPerMs = Math.min(bytesPerMs, link.mostBytesPerMs);
-
-    // Charge the sender's CPU for encoding the message.
-    from.computer?.code(message.bytes.length);
-    const busyMs = from.computer?.busyMs ?? 0;
     const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, onTransmitted);
-    if (busyMs > 0) {
-      this.network.clock.setTimeout(send, busyMs);
-    } else {
-      send();
-    }
+    link.prepareSend(message.bytes.length, send);
   }
 
   private arrive(message: NetMessage): void {

@@ -27,17 +27,7 @@ export class DirectedLink {
 
   /** Calls `sent` once the sender has processed `bytes` and the link has transmitted them at its current bandwidth. */
   load(bytes: number, sent: () => void): void {
-    const { conditions, from, mostBytesPerMs, pipe } = this.link;
-    const { computer, network } = from;
-    const { bytesPerMs = Infinity } = conditions ?? network.conditions;
-    pipe.bytesPerMs = Math.min(bytesPerMs, mostBytesPerMs);
-    computer?.code(bytes);
-    const busyMs = computer?.busyMs ?? 0;
-    if (busyMs > 0) {
-      network.clock.setTimeout(() => pipe.send(bytes, sent), busyMs);
-    } else {
-      pipe.send(bytes, sent);
-    }
+    this.link.prepareSend(bytes, () => this.link.pipe.send(bytes, sent));
   }
 
   /** Calls `onSent` once delivery is certain, and then `arrive` on the receiving machine. */

@@ -40,7 +40,7 @@ export { SimulatedCluster } from "./cluster/simulated-cluster.js";
 export { Load } from "./workload/load.js";
 export { Injector, type ActiveFault, type Targets } from "./cluster/injector.js";
 export { followLossAdvice, hasLossAdvice, lostPaths } from "./cluster/lost-files.js";
-export { violationOf } from "./outcome.js";
+export { commonOutcome, violationOf } from "./outcome.js";
 export { faultPlan, generateFaults, LOST_PARTS } from "./plan/faults.js";
 export { disk as diskPlan, network as networkPlan } from "./plan/plan.js";
 export { ms, unusedHold, type Of } from "./plan/shape.js";

@@ -1,6 +1,6 @@
 // The result of one simulated run: its figures, and the first invariant that it violated, if any.
 
-import { SimulationDeadlock, SimulationTimeout } from "../../sim/internal.js";
+import { SimulationDeadlock, SimulationTimeout, type SimReport } from "../../sim/internal.js";
 import { INVARIANTS } from "./invariant-list.js";
 
 export interface Violation {
@@ -32,6 +32,12 @@ export interface Outcome {
   readonly unanswered: number;
   /** How often each fault class was injected (`fault.<kind>`) and each rare state was reached. */
   readonly coverage: Readonly<Record<string, number>>;
+}
+
+/** Returns the fields of an outcome that every kind of run fills in the same way. */
+export function commonOutcome(seed: number, violation: Violation | null, report: SimReport) {
+  const { traceHash: hash, events: steps, virtualMs: simulatedMs } = report;
+  return { seed, ok: violation === null, violation, hash, steps, simulatedMs };
 }
 
 /** Returns the violation for an error with which `simulate` has rejected: a deadlock, or an unexpected error. */

@@ -33,7 +33,7 @@ import type { Plan } from "./plan/plan.js";
 import { hasFurtherClients } from "./plan/scale.js";
 import { leftOver } from "./cluster/left-over.js";
 import { hashBytes } from "./hash.js";
-import { violationOf, type Outcome, type Violation } from "./outcome.js";
+import { commonOutcome, violationOf, type Outcome, type Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./cluster/program.js";
 import type { Invariant } from "./invariant-list.js";
 import { ShardedRun } from "./shards/run.js";
@@ -210,7 +210,9 @@ class Run {
     nemesis.start();
     if (plan.clocks !== undefined) scheduleClockFaults(plan.clocks, clock, sim.cluster.machines);
     // The simulated operator changes the cluster's members, if the plan has such changes.
-    sim.operator?.start();
+    for (const change of plan.members?.changes ?? []) {
+      clock.setTimeout(() => sim.operator?.request(change), change.atMs);
+    }
     const working = Promise.all([load.run(), this.#coordination?.run()]);
     await this.#chaos(sim);
     nemesis.stop();
@@ -361,13 +363,8 @@ class Run {
   outcome(report: { traceHash: string; events: number; virtualMs: number }): Outcome {
     const violation = this.#sim?.violation ?? this.#violation;
     return {
-      seed: this.#plan.seed,
-      ok: violation === null,
-      violation,
-      hash: report.traceHash,
+      ...commonOutcome(this.#plan.seed, violation, report),
       events: this.#sim?.hub.seq ?? 0,
-      steps: report.events,
-      simulatedMs: report.virtualMs,
       operations: this.#load?.operations ?? 0,
       unanswered: this.#load?.unanswered ?? 0,
       coverage: this.#coverage.counts(),

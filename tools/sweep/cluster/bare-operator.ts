@@ -54,11 +54,7 @@ export class BareOperator implements Operator, ClusterObserver {
     const founders = sim.cluster.machines.slice(0, founderCount);
     this.#target = { generation: 0, members: founders.map((machine) => toDesiredMember(machine, true)) };
     sim.hub.add(this);
-    sim.interventions.onChange = (change) => this.#request(change);
-  }
-
-  start(): void {
-    for (const change of this.#plan.changes) this.#sim.clock.setTimeout(() => this.#request(change), change.atMs);
+    sim.interventions.onChange = (change) => this.request(change);
   }
 
   /** Returns the newest target that a server knows. Each server learns of a target only after its `lagMs`. */
@@ -85,10 +81,10 @@ export class BareOperator implements Operator, ClusterObserver {
   // ---- changes ------------------------------------------------------------------------------------------------------
 
   /** Makes a change as soon as that is safe, unless the chaos phase (the part of the run with faults) ends first. */
-  #request(change: MemberChange): void {
+  request(change: MemberChange): void {
     if (this.#isOver) return;
     const result = this.#attempt(change);
-    if (result === "unsafe") this.#sim.clock.setTimeout(() => this.#request(change), POLL_MS);
+    if (result === "unsafe") this.#sim.clock.setTimeout(() => this.request(change), POLL_MS);
   }
 
   #attempt(change: MemberChange): Attempt {

@@ -1,6 +1,7 @@
 // Crash hooks for simulated runs: faults that strike at a point of the protocol, such as just after a vote, instead of
 // at a fixed time. `Nemesis` arms them, and they listen to the hub.
 
+import { getOrMake } from "../../../runtime/index.js";
 import type { KvMachine } from "./machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import type { Fault, HookName } from "../plan/faults.js";
@@ -43,9 +44,7 @@ export class HookWatch {
   }
 
   add(number: number, fault: Hook): void {
-    const armed = this.#armed.get(fault.hook) ?? [];
-    armed.push({ number, fault, left: fault.nth });
-    this.#armed.set(fault.hook, armed);
+    getOrMake(this.#armed, fault.hook, () => []).push({ number, fault, left: fault.nth });
   }
 
   /** Disarms all hooks, including those that are waiting for a disk operation. */

@@ -3,7 +3,7 @@
 // accepted or refused it. The chaos phase is the part of the run in which faults strike.
 
 import { forkRandom } from "../../../runtime/index.js";
-import { CLIENT_WAITS_MS, type MemberChange, type MembersPlan } from "../plan/members.js";
+import { CLIENT_WAITS_MS, type MemberChange } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
 import { finalCore, POLL_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
@@ -53,7 +53,6 @@ export async function replaceWaitingNode(sim: OperatedCluster, program: Program,
 
 export class NodeOperator implements Operator {
   readonly #sim: OperatedCluster;
-  readonly #plan: MembersPlan;
   readonly #commands: MemberCommands;
   /** Resolves when the last requested change has been accepted or given up. */
   #queue: Promise<void> = Promise.resolve();
@@ -64,16 +63,11 @@ export class NodeOperator implements Operator {
   /** The condition that the operator waits for. A violation quotes it. */
   #state = "";
 
-  constructor(sim: OperatedCluster, plan: MembersPlan, program: Program) {
+  constructor(sim: OperatedCluster, program: Program) {
     this.#sim = sim;
-    this.#plan = plan;
     this.#incarnations = sim.plan.servers;
     this.#commands = connectOperator(sim, program);
-    sim.interventions.onChange = (change) => this.#request(change);
-  }
-
-  start(): void {
-    for (const change of this.#plan.changes) this.#sim.clock.setTimeout(() => this.#request(change), change.atMs);
+    sim.interventions.onChange = (change) => this.request(change);
   }
 
   /** Nodes keep the desired members in their system group. */
@@ -89,7 +83,7 @@ export class NodeOperator implements Operator {
     return false;
   }
 
-  #request(change: MemberChange): void {
+  request(change: MemberChange): void {
     if (this.#isOver) return;
     this.#queue = this.#queue.then(() => this.#make(change)).catch((error) => this.#sim.failBy("the operator", error));
   }

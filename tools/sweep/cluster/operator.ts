@@ -6,6 +6,7 @@ import type { DesiredMembers, Member } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";
 import type { Cluster, SimRuntime } from "../../../sim/internal.js";
 import type { Invariant } from "../invariant-list.js";
+import type { MemberChange } from "../plan/members.js";
 import type { CorePlan, Plan } from "../plan/plan.js";
 import type { Hub } from "./hub.js";
 import type { Interventions } from "./interventions.js";
@@ -33,7 +34,8 @@ export interface OperatedCluster {
 
 /** Makes the changes of a plan that has `members`. */
 export interface Operator {
-  start(): void;
+  /** Makes a change as soon as it can. It does nothing once the faults have ended. */
+  request(change: MemberChange): void;
   /** Returns the desired members as a bare server knows them, or null before the first change. */
   desiredAt(server: number): DesiredMembers | null;
   /** Returns whether a fault may remove files of this machine now. If so, the machine gets a new disk after `forMs`. */

@@ -136,7 +136,7 @@ export class SimulatedCluster implements ClusterState {
     } else if (program === null) {
       this.operator = new BareOperator(this, plan.members);
     } else {
-      this.operator = new NodeOperator(this, plan.members, program);
+      this.operator = new NodeOperator(this, program);
     }
     for (const observer of observers) observer.begins?.(this);
   }

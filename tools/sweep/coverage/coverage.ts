@@ -101,7 +101,7 @@ export class Coverage implements ClusterObserver {
   }
 
   started({ server, stored, tornBytes }: ClusterEventOf<"started">): void {
-    const before = this.#at(server);
+    const before = this.seenOf(server);
     const lastIndex = (stored.snapshot?.index ?? 0) + stored.entries.length;
     if (tornBytes > 0) this.mark("tornTail");
     if (stored.snapshot !== null) this.mark("recoveredSnapshot");
@@ -115,7 +115,7 @@ export class Coverage implements ClusterObserver {
   }
 
   crashed({ server, why }: ClusterEventOf<"crashed">): void {
-    const seen = this.#at(server);
+    const seen = this.seenOf(server);
     if (why === "disk") this.mark("diskFailed");
     if (!seen.isOn) return;
     seen.isOn = false;
@@ -127,7 +127,7 @@ export class Coverage implements ClusterObserver {
   }
 
   paused({ server }: ClusterEventOf<"paused">): void {
-    if (this.#at(server).role === "leader") this.mark("leaderPaused");
+    if (this.seenOf(server).role === "leader") this.mark("leaderPaused");
   }
 
   diskHealth({ health }: ClusterEventOf<"diskHealth">): void {
@@ -135,13 +135,13 @@ export class Coverage implements ClusterObserver {
   }
 
   writing({ server, write }: ClusterEventOf<"writing">): void {
-    const seen = this.#at(server);
+    const seen = this.seenOf(server);
     seen.writesInFlight++;
     if (write.entries.length > 0) seen.lastWrittenIndex = write.firstIndex + write.entries.length - 1;
   }
 
   durable({ server, write }: ClusterEventOf<"durable">): void {
-    const seen = this.#at(server);
+    const seen = this.seenOf(server);
     seen.writesInFlight--;
     if (write.snapshot !== null) seen.snapshotIndex = write.snapshot.index;
   }
@@ -169,7 +169,7 @@ export class Coverage implements ClusterObserver {
   changeRequested({ change }: ClusterEventOf<"changeRequested">): void {
     const kind = `change.${change.type}`;
     this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1);
-    if (change.type !== "add" && this.#at(change.server as number).role === "leader") this.mark("leaderRemoved");
+    if (change.type !== "add" && this.seenOf(change.server as number).role === "leader") this.mark("leaderRemoved");
   }
 
   wiped(): void {
@@ -177,7 +177,7 @@ export class Coverage implements ClusterObserver {
   }
 
   membersChanged({ server, latest, committed }: ClusterEventOf<"membersChanged">): void {
-    const seen = this.#at(server);
+    const seen = this.seenOf(server);
     const voters = committed.members.filter(({ isVoter }) => isVoter).length;
     // Only the leader's report counts. That includes candidates, because a Paxos leader campaigns anew after a change.
     if (seen.role !== "follower" && voters !== seen.voters) {
@@ -230,8 +230,8 @@ export class Coverage implements ClusterObserver {
     return highest > 0 && !this.#seen.some(({ role, term }) => role === "leader" && term === highest);
   }
 
-  protected seenOf(server: number): Readonly<Seen> {
-    return this.#at(server);
+  protected seenOf(server: number): Seen {
+    return this.#seen[server] as Seen;
   }
 
   /** Whether another server that is up has this role. */
@@ -243,7 +243,7 @@ export class Coverage implements ClusterObserver {
    * Records a server's new role or term, with the marks that both engines share. Returns the server's previous state.
    */
   protected changeRole(server: number, role: string, term: number, input: Input): Readonly<Seen> {
-    const seen = this.#at(server);
+    const seen = this.seenOf(server);
     const before = { ...seen };
     if (role === "leader" && before.role !== "leader") {
       this.elections++;
@@ -265,7 +265,7 @@ export class Coverage implements ClusterObserver {
    * the hard case, because the proxy still accepts connections.
    */
   protected markSuspicion(server: number, suspectsLeader: boolean): void {
-    const seen = this.#at(server);
+    const seen = this.seenOf(server);
     if (this.#hasProxies && suspectsLeader && !seen.suspectsLeader) this.mark("hintBehindProxy");
     seen.suspectsLeader = suspectsLeader;
   }
@@ -285,9 +285,5 @@ export class Coverage implements ClusterObserver {
         if (reads.length > 1) this.mark("readBatch");
       }
     }
-  }
-
-  #at(server: number): Seen {
-    return this.#seen[server] as Seen;
   }
 }

@@ -3,7 +3,7 @@
 // docs/reference/sweep.md lists the operator's steps and the invariants.
 
 import { simulate } from "../../../sim/internal.js";
-import { violationOf, type Outcome, type Violation } from "../index.js";
+import { commonOutcome, violationOf, type Outcome, type Violation } from "../index.js";
 import { startFleetDns } from "./dns.js";
 import { FEATURES, pairsOf } from "./features.js";
 import { Fleet } from "./fleet.js";
@@ -40,13 +40,8 @@ export async function runFleet(plan: FleetPlan, { onLine }: FleetOptions = {}): 
   const violation = fleet?.violation ?? escaped;
   const pairs = (fleet?.stores ?? []).flatMap(({ features }) => pairsOf(FEATURES.filter((each) => features.has(each))));
   return {
-    seed: plan.seed,
-    ok: violation === null,
-    violation,
-    hash: report.traceHash,
+    ...commonOutcome(plan.seed, violation, report),
     events: fleet?.events ?? 0,
-    steps: report.events,
-    simulatedMs: report.virtualMs,
     operations: operator?.programs.sent ?? 0,
     unanswered: (fleet?.stores ?? []).reduce((sum, { ledger }) => sum + ledger.unacknowledged, 0),
     coverage: { ...operator?.faults.counts, ...Object.fromEntries(pairs.map((pair) => [pair, 1])) },

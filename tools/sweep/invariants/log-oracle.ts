@@ -1,7 +1,7 @@
 // The base class of the Raft and Paxos oracles. An oracle observes the events of a simulated run, and reports each
 // violated invariant. An incarnation is a server on one disk.
 
-import { concatBytes } from "../../../runtime/index.js";
+import { concatBytes, getOrMake } from "../../../runtime/index.js";
 import type { Results } from "../../../service/internal.js";
 import { EntryType, snapshotOf, type Snapshot } from "../../../consensus/index.js";
 import type { StoredState } from "../../../storage/index.js";
@@ -139,8 +139,7 @@ export abstract class LogOracle implements ClusterObserver {
   }
 
   snapshotTaken({ server, index, bytes, stateBytes = bytes, isWhole }: ClusterEventOf<"snapshotTaken">): void {
-    const known = this.snapshots.get(index) ?? new Set();
-    this.snapshots.set(index, known.add(hashBytes(bytes)));
+    getOrMake(this.snapshots, index, () => new Set()).add(hashBytes(bytes));
     this.#checkEqual(this.#snapshotStates, server, index, hashBytes(stateBytes));
     if (!isWhole) this.fail("snapshotWhole", `later writes got into the snapshot of server ${server} at ${index}`);
     if (index > (this.#applied[server] as number)) {
@@ -176,8 +175,7 @@ export abstract class LogOracle implements ClusterObserver {
   }
 
   #checkEqual(hashes: Map<number, number>, server: number, index: number, hash: number): void {
-    const known = hashes.get(index) ?? hash;
-    hashes.set(index, known);
+    const known = getOrMake(hashes, index, () => hash);
     if (known !== hash) {
       this.fail("stateEqual", `server ${server} has a different state at ${index} than other servers`);
     }

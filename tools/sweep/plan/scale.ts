@@ -170,22 +170,14 @@ type ScaleLoads = { readonly [K in keyof typeof scaleLoads]?: Of<(typeof scaleLo
 };
 
 /** Returns the number of client machines that the scale loads of a plan run on. */
-export function scaleClientCount({
-  etcdLoad: etcd,
-  servers,
-  expiryLoad: expiry,
-  jobLoad: job,
-  popularLoad: popular,
-  queueLoad: queue,
-  watchLoad: watch,
-}: ScaleLoads): number {
+export function scaleClientCount(plan: ScaleLoads): number {
   return (
-    (expiry ? 1 : 0) +
-    (queue?.clerks ?? 0) +
-    (watch ? 2 : 0) +
-    (popular?.clerks ?? 0) +
-    (job?.runners.length ?? 0) +
-    (etcd ? 1 + servers : 0)
+    (plan.expiryLoad ? 1 : 0) +
+    (plan.queueLoad?.clerks ?? 0) +
+    (plan.watchLoad ? 2 : 0) +
+    (plan.popularLoad?.clerks ?? 0) +
+    (plan.jobLoad?.runners.length ?? 0) +
+    (plan.etcdLoad ? 1 + plan.servers : 0)
   );
 }
 
@@ -197,14 +189,9 @@ export function hasFurtherClients(
 }
 
 /** Returns a short description of each scale load. */
-export function describeScaleLoads({
-  etcdLoad: etcd,
-  expiryLoad: expiry,
-  jobLoad: job,
-  popularLoad: popular,
-  queueLoad: queue,
-  watchLoad: watch,
-}: ScaleLoads): string[] {
+export function describeScaleLoads(plan: ScaleLoads): string[] {
+  const { expiryLoad: expiry, queueLoad: queue, watchLoad: watch } = plan;
+  const { jobLoad: job, popularLoad: popular, etcdLoad: etcd } = plan;
   return [
     expiry && `${countOf(expiry.bursts)} puts with a TTL${expiry.leaderMs === undefined ? "" : ", leaders restart"}`,
     expiry?.downtime && `an outage of ${expiry.downtime.outageMs} ms`,
@@ -217,21 +204,15 @@ export function describeScaleLoads({
 }
 
 /** Returns about how many writes the scale loads of a plan make. */
-export function scaleWriteCount({
-  etcdLoad: etcd,
-  expiryLoad: expiry,
-  popularLoad: popular,
-  queueLoad: queue,
-  watchLoad: watch,
-}: ScaleLoads): number {
+export function scaleWriteCount(plan: ScaleLoads): number {
   // An etcd transaction is as large as several writes.
-  const steps = 8 * (etcd?.calls.length ?? 0);
+  const steps = 8 * (plan.etcdLoad?.calls.length ?? 0);
   return (
     steps +
-    (popular?.calls.length ?? 0) +
-    countOf(expiry?.bursts ?? []) +
-    2 * (queue?.waiters.length ?? 0) +
-    countOf(watch?.writes ?? [])
+    (plan.popularLoad?.calls.length ?? 0) +
+    countOf(plan.expiryLoad?.bursts ?? []) +
+    2 * (plan.queueLoad?.waiters.length ?? 0) +
+    countOf(plan.watchLoad?.writes ?? [])
   );
 }
 

@@ -7,7 +7,7 @@ import { shardOf } from "../../../shards/internal.js";
 import type { ClusterEventOf } from "../observer.js";
 import { hashBytes } from "../hash.js";
 import type { Invariant } from "../invariant-list.js";
-import { violationOf, type Outcome, type Violation } from "../outcome.js";
+import { commonOutcome, violationOf, type Outcome, type Violation } from "../outcome.js";
 import type { Operation } from "../plan/load.js";
 import type { GroupPlan, Plan } from "../plan/plan.js";
 import { hasFurtherClients, scaleClientCount } from "../plan/scale.js";
@@ -199,13 +199,8 @@ export class ShardedRun {
       }
     }
     return {
-      seed: this.#plan.seed,
-      ok: violation === null,
-      violation,
-      hash: report.traceHash,
+      ...commonOutcome(this.#plan.seed, violation, report),
       events: groups.reduce((sum, { sim }) => sum + sim.hub.seq, 0),
-      steps: report.events,
-      simulatedMs: report.virtualMs,
       coverage,
       operations: this.#load?.operations ?? 0,
       unanswered: this.#load?.unanswered ?? 0,

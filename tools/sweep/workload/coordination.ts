@@ -1,7 +1,7 @@
 // Runs the simulated clients that are checked against the reference model instead of by the linearizability checker.
 // These are the workers (locks, leases and transactions), the watchers, and the scale loads of plan/scale.ts.
 
-import type { Clock } from "../../../runtime/index.js";
+import { getOrMake, type Clock } from "../../../runtime/index.js";
 import { ITEM_BYTES, type Entry } from "../../../kvraft/internal.js";
 import { ClientProcess } from "./client-process.js";
 import { EtcdLoad } from "./etcd/load.js";
@@ -107,11 +107,7 @@ export class Coordination implements WorkloadContext {
   }
 
   resource(name: string, places: number): Resource {
-    let resource = this.#resources.get(name);
-    if (resource === undefined) {
-      this.#resources.set(name, (resource = new Resource(name, places, this.modelOf(`${name}/`), this.fail)));
-    }
-    return resource;
+    return getOrMake(this.#resources, name, () => new Resource(name, places, this.modelOf(`${name}/`), this.fail));
   }
 
   /** Resolves when all workers have finished their tasks. Watchers continue until `finish`. */
