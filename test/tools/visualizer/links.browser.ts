@@ -180,3 +180,47 @@ test("a link that is cut off gets a plain message", async () => {
   expect(await page.locator("#toast").textContent()).toMatch(/is incomplete; copy the whole link/);
   await expect.poll(() => narration(page)).not.toBe("");
 });
+
+test.each([
+  { name: "the fork", keys: [] },
+  { name: "the original", keys: ["t"] },
+])("a reload of the live picture of $name keeps both runs for the timeline", async ({ keys }) => {
+  const crash = doing([370, { type: "crash", server: 1, power: false }]);
+  const { page, errors } = await chromium.open(html, `#servers=5&seed=1&ms=4000&${crash}`);
+  await server(page, /leader/).waitFor();
+  await press(page, "t");
+  await forkByCrash(page);
+  await page.getByRole("button", { name: "Side by side" }).click();
+  await press(page, ...keys);
+  const before = await timelineOf(page);
+  await press(page, "p");
+  await expect.poll(() => hashOf(page)).toContain("timeline=");
+  await page.reload();
+  await server(page, /^S0, /).waitFor();
+  await press(page, "t");
+  await expect.poll(() => timelineOf(page), { timeout: 10_000 }).toEqual(before);
+
+  // The fork belongs to its run, and not to the next one.
+  await expect.poll(() => hashOf(page)).toContain("view=timeline");
+  await press(page, "p");
+  await expect.poll(() => hashOf(page)).toContain("timeline=");
+  await press(page, "n");
+  await expect.poll(() => hashOf(page)).toBe("#engine=raft&servers=5&seed=2");
+  expect(errors).toEqual([]);
+});
+
+test("a link keeps two runs side by side", async () => {
+  const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+  await server(page, /leader/).waitFor();
+  await press(page, "t");
+  await forkByCrash(page);
+  await expect.poll(() => hashOf(page)).toContain("fork=");
+  await page.getByRole("button", { name: "Side by side" }).click();
+  const both = await timelineOf(page);
+  await expect.poll(() => hashOf(page), { timeout: 10_000 }).toContain("layout=both");
+  await page.reload();
+  await expect.poll(() => timelineOf(page)).toEqual(both);
+
+  await page.getByRole("button", { name: "One at a time" }).click();
+  await expect.poll(() => hashOf(page)).not.toContain("layout=");
+});

@@ -3,7 +3,7 @@ import type { Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
 import { Chromium, drawn, press } from "./browser.js";
-import { doing, follow, forkByCrash, playPage, server } from "./stage.js";
+import { choose, doing, follow, forkByCrash, playPage, server, time } from "./stage.js";
 
 let chromium: Chromium;
 let html: string;
@@ -212,4 +212,30 @@ test.each(["light", "dark"] as const)("the verdict has a contrast of at least 4.
     await luminanceOf("#stage header", "backgroundColor"),
   ];
   expect(Math.max(...pair) / Math.min(...pair)).toBeGreaterThanOrEqual(4.5);
+});
+
+test("the picture does not show the healing with which the timeline ends", async () => {
+  const { page } = await chromium.open(html, "#ms=3000");
+  await choose(page, /leader/, "Crash");
+  await server(page, /down/).waitFor();
+  await press(page, "t", "End", "p");
+  expect(await time(page)).toBeLessThanOrEqual(20);
+  expect(await server(page, /down/).count()).toBe(1);
+  expect(await page.locator("#toast").textContent()).toContain("final checks");
+  await expect.poll(() => page.getByLabel("Time", { exact: true }).getAttribute("max")).toBe("40000");
+  expect(await server(page, /down/).count()).toBe(1);
+});
+
+test("the timeline of Paxos speaks of ballots", async () => {
+  const { page } = await chromium.open(html, "#engine=paxos&ms=3000");
+  await server(page, /leader/).waitFor();
+  const texts = await page.evaluateHandle(() => {
+    const all: string[] = [];
+    CanvasRenderingContext2D.prototype.fillText = (text) => void all.push(text);
+    return all;
+  });
+  await press(page, "t", "E");
+  const shown = [...(await texts.jsonValue()), await page.locator("#events").innerText()].join("\n");
+  expect(shown).not.toMatch(/term \d/);
+  expect(shown).toMatch(/^ballot \d\.\d$/m);
 });

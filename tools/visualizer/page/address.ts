@@ -17,6 +17,8 @@ export interface Address {
   readonly event?: number | undefined;
   /** "off" if the user has closed the lesson's panel. */
   readonly guide?: string | undefined;
+  /** The fork from which the animated view was opened. The timeline view shows it again when the user returns. */
+  readonly timeline?: ForkAddress | undefined;
   /** "timeline" for the timeline view, to which the remaining fields belong. */
   readonly view?: string | undefined;
   /** Names the event by the simulator's number, as the links of 0.13.0 do. */
@@ -27,7 +29,12 @@ export interface Address {
   readonly changes?: readonly Change[] | undefined;
   /** "original" if the user has switched from the fork to the original run. */
   readonly shown?: string | undefined;
+  /** "both" if the original and the fork are shown side by side. */
+  readonly layout?: string | undefined;
 }
+
+/** The part of an address that describes the timeline view's original run and its fork. */
+export type ForkAddress = Pick<Address, "interventions" | "length" | "changes" | "shown" | "layout">;
 
 export type Lessons = Readonly<Record<string, Lesson>>;
 
@@ -37,10 +44,11 @@ type PackedIntervention = [seq: number, action: Intervention["action"], atMs?: n
 const REST_MS = 250;
 let timer = 0;
 
-export function writeAddress({ source, interventions = [], changes = [], ...moment }: Address): void {
+export function writeAddress({ source, interventions = [], changes = [], timeline, ...moment }: Address): void {
   cancelAddress();
   const actions = interventions.map(({ seq, action, atMs }) => (atMs ? [seq, action, atMs] : [seq, action]));
-  const fields = Object.entries({ ...fieldsOf(source), ...moment, do: pack(actions), fork: pack(changes) });
+  const packed = { do: pack(actions), fork: pack(changes), timeline: timeline && pack(timeline) };
+  const fields = Object.entries({ ...fieldsOf(source), ...moment, ...packed });
   const given = fields.filter(([, value]) => value !== undefined);
   history.replaceState(null, "", `#${new URLSearchParams(given.map(([name, value]) => [name, String(value)]))}`);
 }
@@ -74,11 +82,13 @@ export function readAddress(hash: string, lessons: Lessons, recorded?: Source): 
     ms: numberOf(parts, "ms"),
     event: numberOf(parts, "event"),
     guide: parts.get("guide") ?? undefined,
+    timeline: unpack(parts.get("timeline")) as ForkAddress | undefined,
     view: opensInTimeline ? "timeline" : (parts.get("view") ?? undefined),
     seq: numberOf(parts, "seq"),
     length: numberOf(parts, "length"),
     changes: unpack(parts.get("fork")) as Change[] | undefined,
     shown: parts.get("shown") ?? undefined,
+    layout: parts.get("layout") ?? undefined,
   };
 }
 
@@ -103,10 +113,10 @@ function numberOf(parts: URLSearchParams, name: string): number | undefined {
   throw new Error(`${name} in the address must be a number`);
 }
 
-/** Encodes a list as base64 JSON. Plain JSON would be much longer in a URL, because its punctuation needs escapes. */
-function pack(list: readonly unknown[]): string | undefined {
-  if (list.length === 0) return undefined;
-  return btoa(String.fromCodePoint(...new TextEncoder().encode(JSON.stringify(list)))).replace(/=+$/, "");
+/** Encodes a value as base64 JSON. Plain JSON would be much longer in a URL, because its punctuation needs escapes. */
+function pack(value: object): string | undefined {
+  if (Object.keys(value).length === 0) return undefined;
+  return btoa(String.fromCodePoint(...new TextEncoder().encode(JSON.stringify(value)))).replace(/=+$/, "");
 }
 
 function unpack(text: string | null): unknown {

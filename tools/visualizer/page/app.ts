@@ -26,7 +26,7 @@ import { say } from "./toast.js";
 import { Viewport } from "./timeline/viewport.js";
 import { Visible } from "./timeline/visible.js";
 import { eventText, operationGist } from "./event-text.js";
-import { nameOf } from "./format.js";
+import { nameOf, termText } from "./format.js";
 import { messageGist } from "./message-text.js";
 
 const MOST_TIP_LINES = 8;
@@ -65,7 +65,7 @@ export class App {
   captions: readonly [own: string, other: string] = ["", ""];
   /** How many columns the matrix is scrolled back from the end of the logs. */
   matrixBack = 0;
-  /** Called when the cursor has moved. */
+  /** Called when the cursor has moved, or `other` has changed. */
   onMove: () => void = () => {};
   /** Called when the listed events have changed: another run is shown, or the servers are folded or unfolded. */
   onList: () => void = () => {};
@@ -320,8 +320,8 @@ export class App {
     const words = [index <= state.commit ? "committed" : "not committed"];
     if (index <= state.applied) words.push("applied");
     if (index > state.durable) words.push("not durable yet");
-    const { run } = this;
-    return `S${server} entry ${index}, term ${run.entryTerm(entry)}: ${run.entryText(entry)}\n${words.join(", ")}`;
+    const term = termText(this.run.plan, this.run.entryTerm(entry));
+    return `S${server} entry ${index}, ${term}: ${this.run.entryText(entry)}\n${words.join(", ")}`;
   }
 
   /** Returns the tooltip for a point of the timeline. */

@@ -2,7 +2,7 @@
 // A step is a change of one server's state. It has only the fields that changed, under the record's one-letter keys.
 
 import { EventKind, RoleCode, type StepData } from "../../../sim/internal.js";
-import { nameOf, roleName, termNumber } from "./format.js";
+import { nameOf, roleName, termNumber, termText } from "./format.js";
 import { messageGist } from "./message-text.js";
 import type { Operation, Run } from "./run.js";
 
@@ -52,7 +52,7 @@ export function eventText(run: Run, event: number): string {
     case EventKind.duplicate:
       return `${path}  duplicated: ${message ? messageGist(run, message) : ""}`;
     case EventKind.start:
-      return `${who}  ${startText(run.step(event))}`;
+      return `${who}  ${startText(run.step(event), run)}`;
     case EventKind.crash:
       return `${who}  crashes: ${run.text(data as number)}`;
     case EventKind.pause:
@@ -98,8 +98,8 @@ export function eventText(run: Run, event: number): string {
   }
 }
 
-function startText({ t: term = 0, s: snapshotIndex = 0, e: entries = [] }: StepData): string {
-  return `starts, term ${termNumber(term)}, log to ${snapshotIndex + entries.length}`;
+function startText({ t: term = 0, s: snapshotIndex = 0, e: entries = [] }: StepData, run: Run): string {
+  return `starts, ${termText(run.plan, term)}, log to ${snapshotIndex + entries.length}`;
 }
 
 function stepText(step: StepData, run: Run, server: number): string {
@@ -108,7 +108,7 @@ function stepText(step: StepData, run: Run, server: number): string {
 
   const { r: role, t: term, v: votedFor, g: granters = [], l: leader } = step;
   if (role !== undefined) words.push(role === RoleCode.leader ? "becomes LEADER" : `becomes ${roleName(role)}`);
-  if (term !== undefined) words.push(`term ${termNumber(term)}`);
+  if (term !== undefined) words.push(termText(run.plan, term));
   if (votedFor !== undefined && votedFor >= 0) words.push(`votes for S${votedFor}`);
   if (granters.length > 0) words.push(`has votes of ${namesOf(granters)}`);
   if (leader !== undefined && leader !== server) words.push(leader < 0 ? "knows no leader" : `follows S${leader}`);

@@ -30,3 +30,12 @@ export function termNumber(term: number): string {
     ? String(term)
     : `${Math.floor(term / BALLOT_ROUND_FACTOR)}.${term % BALLOT_ROUND_FACTOR}`;
 }
+
+/** Returns the engine's word for a period of leadership. */
+const termWord = (plan: Run["plan"]): string => (plan?.engine === "paxos" ? "ballot" : "term");
+
+/** Formats a term or ballot in full, such as "term 3". */
+export const termText = (plan: Run["plan"], term: number): string => `${termWord(plan)} ${termNumber(term)}`;
+
+/** Formats a term or ballot in short, such as "t3". */
+export const shortTermText = (plan: Run["plan"], term: number): string => termWord(plan).charAt(0) + termNumber(term);

@@ -1,7 +1,7 @@
 // Sets up the visualizer's timeline view (the "inspector"): its keys, pointer, search, forks and URL. In a run of a
 // user's test, the clients are "programs", and the servers' lanes can be hidden ("folded").
 
-import { writeAddressSoon, type Address } from "./address.js";
+import { writeAddressSoon, type Address, type ForkAddress } from "./address.js";
 import { App } from "./app.js";
 import { Comparison } from "./fork/compare.js";
 import { byId } from "./dom.js";
@@ -9,7 +9,8 @@ import { action, listenToKeys, movesOf, showButtons } from "./keys.js";
 import { listenToMatrix, listenToOverview, listenToTimeline } from "./pointer.js";
 import type { Loaded } from "./scene.js";
 import { Search } from "./search.js";
-import { FIRST_SOURCE, type Source } from "./stage/source.js";
+import { FIRST_SOURCE, lastPlayedMs, type Source } from "./stage/source.js";
+import type { SwitchView } from "./stage/stage.js";
 import { say } from "./toast.js";
 
 /** The time shown before and after the current moment when the user switches from the animated view. */
@@ -27,7 +28,7 @@ export class Inspector {
   #source: Source = FIRST_SOURCE;
 
   /** `toStage` is called to show the same moment in the animated view. */
-  constructor(loaded: Loaded, toStage: (source: Source, loaded: Loaded, event: number) => void) {
+  constructor(loaded: Loaded, toStage: SwitchView) {
     const app = new App(loaded);
     this.#app = app;
     this.#comparison = new Comparison(app);
@@ -39,7 +40,9 @@ export class Inspector {
     if (loaded.run.hasPrograms) this.#focusOnPrograms();
     const play = (): void => {
       if (app.run.plan === null) return say("This run was only written down, and cannot be played.");
-      toStage(this.#source, app.loaded, app.cursor);
+      const event = Math.min(app.cursor, app.run.eventAt(lastPlayedMs(this.#source, app.run.plan)));
+      if (event < app.cursor) say("The live picture leaves out the final checks, so it opens just before them.");
+      toStage(this.#source, app.loaded, event, comparison.changes.length > 0 ? this.#forkAddress() : undefined);
     };
     app.onMove = () => this.#writeAddress();
     listenToTimeline(app);
@@ -76,8 +79,8 @@ export class Inspector {
   }
 
   /** Shows the moment that an address names. `original` is the run of its source and interventions. */
-  async open(original: Loaded, { source, changes = [], shown, event, seq }: Address): Promise<void> {
-    await this.#comparison.begin(original, changes);
+  async open(original: Loaded, { source, changes = [], shown, layout, event, seq }: Address): Promise<void> {
+    await this.#comparison.begin(original, changes, layout === "both");
     if (shown === "original") this.#comparison.toggle();
     this.#source = source;
     const { run } = this.#app;
@@ -97,11 +100,15 @@ export class Inspector {
 
   #writeAddress(): void {
     if (this.#root.hidden) return;
+    writeAddressSoon({ source: this.#source, view: "timeline", event: this.#app.cursor, ...this.#forkAddress() });
+  }
+
+  #forkAddress(): ForkAddress {
     const source = this.#source;
     const { original, changes } = this.#comparison;
     const shown = changes.length > 0 && this.#app.loaded === original ? "original" : undefined;
     const isAsRecorded = source.type === "recorded" && source.loaded === original;
     const { interventions, chaosMs: length } = (isAsRecorded ? null : original.run.plan) ?? {};
-    writeAddressSoon({ source, view: "timeline", event: this.#app.cursor, length, interventions, changes, shown });
+    return { length, interventions, changes, shown, layout: this.#app.other === null ? undefined : "both" };
   }
 }

@@ -3,7 +3,7 @@
 
 import type { RunRecord } from "../../../sim/internal.js";
 import type { StageContent } from "../index.js";
-import { cancelAddress, readAddress, type Address, type Lessons } from "./address.js";
+import { cancelAddress, readAddress, type Address, type ForkAddress, type Lessons } from "./address.js";
 import { load } from "./app.js";
 import { byId } from "./dom.js";
 import { Inspector } from "./inspector.js";
@@ -20,8 +20,10 @@ const recorded: Source | undefined = "lessons" in content ? undefined : { type: 
 const firstLesson = "lessons" in content ? content.first : undefined;
 
 // One view is visible at a time, and switching keeps the moment.
-const stage = new Stage(lessons, (source, loaded, event) => void inspect(loaded).showEvent(source, loaded, event));
+const stage = new Stage(lessons, (...moment) => void toTimeline(...moment));
 let inspector: Inspector | undefined;
+/** The fork that the timeline view had when the user left it. */
+let keptFork: ForkAddress | undefined;
 
 function bringToFront(view: "stage" | "inspector"): void {
   for (const id of ["stage", "inspector"]) byId(id).hidden = id !== view;
@@ -30,11 +32,19 @@ function bringToFront(view: "stage" | "inspector"): void {
 /** Brings the timeline view to the front. The first run that it shows decides which controls it has. */
 function inspect(first: Loaded): Inspector {
   bringToFront("inspector");
-  inspector ??= new Inspector(first, (source, loaded, event) => {
+  inspector ??= new Inspector(first, (source, loaded, event, fork) => {
+    keptFork = fork;
     bringToFront("stage");
-    void stage.showEvent(source, loaded, event);
+    void stage.showEvent(source, loaded, event, fork);
   });
   return inspector;
+}
+
+/** Switches to the timeline view. A fork that came from a link is simulated first, because the view lacks it. */
+async function toTimeline(source: Source, loaded: Loaded, event: number, fork?: ForkAddress): Promise<void> {
+  const report = (error: Error): void => say(`The fork cannot be shown: ${error.message}`);
+  if (fork !== undefined && fork !== keptFork) await show({ ...fork, source, view: "timeline" }).catch(report);
+  await inspect(loaded).showEvent(source, loaded, event);
 }
 
 async function show(address: Address): Promise<void> {

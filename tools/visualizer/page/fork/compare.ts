@@ -25,13 +25,14 @@ export class Comparison {
   }
 
   /** Starts over with a run. If there are changes, it shows the fork that they make. */
-  async begin(original: Loaded, changes: readonly Change[]): Promise<void> {
+  async begin(original: Loaded, changes: readonly Change[], isSideBySide = false): Promise<void> {
     let fork: Fork | null = null;
     for (const change of changes) fork = await runFork(original, fork, change);
     this.original = original;
     this.#close();
     this.#fork = fork;
     if (fork !== null) this.#show(fork.loaded);
+    if (isSideBySide) this.toggleBoth();
   }
 
   /** Shows a run of the original's source. If it is the fork or the original itself, the comparison stays. */
@@ -47,7 +48,7 @@ export class Comparison {
       const { run } = this.original;
       const longer = { ...plan, interventions: run.plan?.interventions ?? [] };
       const { record } = await recordPlan(longer, { title: run.record.title });
-      await this.begin(load(record), fork.changes);
+      await this.begin(load(record), fork.changes, this.#app.other !== null);
     }
     if (!isSame(this.#app.loaded)) this.toggle();
   }
@@ -76,6 +77,7 @@ export class Comparison {
     if (fork === null) return;
     this.#app.other = this.#app.other === null ? (this.#isForkShown ? this.original : fork.loaded) : null;
     this.#draw();
+    this.#app.onMove();
     this.#app.redraw();
   }
 

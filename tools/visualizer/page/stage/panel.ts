@@ -9,7 +9,7 @@ import type { ServerState } from "../state.js";
 import { termPaint } from "../theme.js";
 import { entryLabel } from "./labels.js";
 import type { Moment, Recording } from "./recording.js";
-import { shortTermText, termText } from "./terms.js";
+import { shortTermText, termText } from "../format.js";
 
 /** The logs scroll, and have columns for this many of the latest entries. The timeline view has all entries. */
 const FEWEST_COLUMNS = 5;

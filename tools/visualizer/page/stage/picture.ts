@@ -8,14 +8,13 @@ import { byId } from "../dom.js";
 import { isRead, type Message, type Operation } from "../run.js";
 import { standingOf, type ServerState, type Standing } from "../state.js";
 import { termPaint } from "../theme.js";
-import { roleName } from "../format.js";
+import { roleName, shortTermText, termText } from "../format.js";
 import { Dots } from "./dots.js";
 import { showGroup } from "./group.js";
 import { clientBox, Places } from "./places.js";
 import { clientName, unquote } from "./story.js";
 import { pressable, set, svg, write } from "./svg.js";
 import type { Moment, Recording } from "./recording.js";
-import { shortTermText, termText } from "./terms.js";
 
 /** An item of the picture that the user can click. */
 export type Target =

@@ -63,6 +63,13 @@ function ownPlanOf(source: Source, forMs: number): StagePlan | null {
   return source.type === "lesson" ? planOfLesson(source.lesson, forMs) : endlessPlan(source, forMs);
 }
 
+/**
+ * Returns the last time of a plan that the animated view may show. At `chaosMs` the simulator heals all faults for its
+ * final checks. Unless the run is a recorded one, the view makes it longer instead, so that healing never comes.
+ */
+export const lastPlayedMs = (source: Source, plan: StagePlan): number =>
+  source.type === "recorded" ? Infinity : plan.chaosMs - 1;
+
 export function titleOf(source: Source): string {
   if (source.type === "recorded") return source.loaded.run.record.title;
   if (source.type === "lesson") return source.lesson.title;

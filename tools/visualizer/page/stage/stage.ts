@@ -7,7 +7,7 @@
 // - An address, which is the URL's fragment, encodes a source, those interventions and a moment.
 
 import type { Action, Link } from "../../../sweep/index.js";
-import { writeAddress, writeAddressSoon, type Address, type Lessons } from "../address.js";
+import { writeAddress, writeAddressSoon, type Address, type ForkAddress, type Lessons } from "../address.js";
 import { button, byId, copyText, el, fill } from "../dom.js";
 import { action, listenToKeys } from "../keys.js";
 import type { Message } from "../run.js";
@@ -21,7 +21,7 @@ import { Panel } from "./panel.js";
 import { Picture } from "./picture.js";
 import { Player, speedText } from "./player.js";
 import { PlaySession } from "./play-session.js";
-import { FIRST_SOURCE, SIZES, titleOf, type Endless, type Source } from "./source.js";
+import { FIRST_SOURCE, lastPlayedMs, SIZES, titleOf, type Endless, type Source } from "./source.js";
 import type { Moment, Recording } from "./recording.js";
 import { firstElectionMs } from "./story.js";
 
@@ -31,6 +31,9 @@ const BEFORE_MS = 150;
 const READING_MS = 900;
 /** From this playback speed on, only the major events are narrated. */
 const HIGH_SPEED = 0.25;
+
+/** Shows an event of a run in the other view. */
+export type SwitchView = (source: Source, loaded: Loaded, event: number, fork: ForkAddress | undefined) => void;
 
 /** Shows a simulation that the user can watch, pause and change. */
 export class Stage {
@@ -46,13 +49,15 @@ export class Stage {
   readonly #help = byId("stage-help") as HTMLDialogElement;
   readonly #lessonList = byId("stage-lessons") as HTMLDialogElement;
   #guide: Guide | null = null;
+  /** The timeline view's fork, which this view only keeps in its address. */
+  #timeline: ForkAddress | undefined;
   /** Whether the next frame must redraw, even while playback is paused. */
   #needsRedraw = true;
   /** The real time at which the narration last changed. */
   #spokenAt = 0;
 
   /** `toTimeline` is called to show the same moment in the timeline view. */
-  constructor(lessons: Lessons, toTimeline: (source: Source, loaded: Loaded, event: number) => void) {
+  constructor(lessons: Lessons, toTimeline: SwitchView) {
     this.#lessons = lessons;
     this.#session = new PlaySession(FIRST_SOURCE, () => (this.#needsRedraw = true));
     this.#menu = new Menu((actions, message) => void this.#act(actions, message));
@@ -72,7 +77,7 @@ export class Stage {
       const moment = this.#moment();
       if (moment === null) return;
       this.#pause();
-      toTimeline(this.#session.source, moment.recording.loaded, moment.event);
+      toTimeline(this.#session.source, moment.recording.loaded, moment.event, this.#timeline);
     };
     this.#bindControls(switchToTimeline);
     showLegend(byId("stage-legend"));
@@ -83,6 +88,7 @@ export class Stage {
 
   async open(address: Address): Promise<void> {
     const { source, interventions, ms, event, guide } = address;
+    this.#timeline = address.timeline;
     this.#leaveLesson();
     this.#player.isPlaying = false;
     const recording = await this.#session.open(source, interventions, ms ?? 0);
@@ -99,11 +105,12 @@ export class Stage {
   }
 
   /** Shows an event of a run of `source`. If that is not the current recording, the run is simulated first. */
-  async showEvent(source: Source, loaded: Loaded, event: number): Promise<void> {
+  async showEvent(source: Source, loaded: Loaded, event: number, timeline: ForkAddress | undefined): Promise<void> {
     const ms = loaded.run.timeAt(event);
     if (loaded !== this.#session.recording?.loaded) {
-      return this.open({ source, interventions: loaded.run.plan?.interventions, ms, event });
+      return this.open({ source, interventions: loaded.run.plan?.interventions, ms, event, timeline });
     }
+    this.#timeline = timeline;
     this.#player.goTo(ms, event);
     this.#afterJump();
   }
@@ -306,7 +313,8 @@ export class Stage {
   }
 
   #goTo(ms: number): void {
-    this.#player.goTo(ms);
+    const { recording, source } = this.#session;
+    this.#player.goTo(recording === null ? ms : Math.min(ms, lastPlayedMs(source, recording.plan)));
     this.#afterJump();
   }
 
@@ -323,7 +331,7 @@ export class Stage {
     if (moment === null) return;
     const { interventions, source } = this.#session;
     const guide = source.type === "lesson" && this.#guide === null ? "off" : undefined;
-    write({ source, interventions, ms: moment.ms, event: moment.event, guide });
+    write({ source, interventions, ms: moment.ms, event: moment.event, guide, timeline: this.#timeline });
   }
 
   #moment(): Moment | null {

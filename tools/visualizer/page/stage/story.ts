@@ -7,7 +7,7 @@ import type { StagePlan } from "../../sharded-plan.js";
 import { isRead, type Operation, type Run } from "../run.js";
 import { ServerState } from "../state.js";
 import { shardSentence } from "./group.js";
-import { termText } from "./terms.js";
+import { termText } from "../format.js";
 
 /** An event that the narrator describes, and at which stepping stops. */
 export interface StoryEvent {

@@ -7,7 +7,7 @@ import type { Operation } from "../run.js";
 import type { Scene } from "../scene.js";
 import type { Span } from "../state.js";
 import { termColor } from "../theme.js";
-import { termNumber } from "../format.js";
+import { termText } from "../format.js";
 
 /** The thickness of a server's line by role: follower, pre-candidate, candidate, leader. */
 const THICKNESS = [2, 5, 5, 10] as const;
@@ -39,7 +39,7 @@ export function drawServers(surface: Surface, scene: Scene): void {
   }
 }
 
-function drawSpan(surface: Surface, span: Span, x: number, width: number, y: number, { theme }: Scene): void {
+function drawSpan(surface: Surface, span: Span, x: number, width: number, y: number, { theme, loaded }: Scene): void {
   const { role, term, isPaused } = span;
   const color = termColor(theme, term);
   const thickness = THICKNESS[role] ?? 2;
@@ -56,7 +56,7 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
   } else {
     surface.box(color, x, top, width, thickness, role === RoleCode.follower ? 0.75 : 1);
     if (role === RoleCode.leader && width > 48) {
-      surface.text(theme["on-term"], "600 9px", `term ${termNumber(term)}`, Math.max(x, 68) + 5, y + 0.5);
+      surface.text(theme["on-term"], "600 9px", termText(loaded.run.plan, term), Math.max(x, 68) + 5, y + 0.5);
     }
   }
 }

@@ -10,7 +10,7 @@ import { drawProgramNames, drawPrograms } from "./timeline-programs.js";
 import { AXIS_HEIGHT, FAULT_ROW, GUTTER } from "./lanes.js";
 import type { Scene } from "../scene.js";
 import { tickStep } from "./viewport.js";
-import { termNumber } from "../format.js";
+import { termText } from "../format.js";
 
 /** Draws the timeline: axis, faults, lanes, messages, marks and cursor. */
 export function drawTimeline(surface: Surface, scene: Scene): void {
@@ -113,7 +113,7 @@ function drawLabels(surface: Surface, { theme, loaded, cursor, caption, lanes }:
     const y = lanes.y(server);
     const name = `S${server}${isUp && role === RoleCode.leader ? " ★" : ""}`;
     surface.text(theme.text, "600 13px", name, 12, isRoomy ? y - 6 : y);
-    const health = isUp ? (isPaused ? "paused" : `term ${termNumber(term)}`) : "down";
+    const health = isUp ? (isPaused ? "paused" : termText(loaded.run.plan, term)) : "down";
     if (isRoomy) surface.text(theme.dim, "11px", health, 12, y + 9);
   }
 }
