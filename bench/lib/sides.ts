@@ -1,4 +1,4 @@
-// The two clusters ("sides") that the benchmarks `etcd` and `coordination` compare: kvraft, and etcd or another version
+// The two clusters ("sides") that the benchmark `etcd` compares: kvraft, and etcd or another version
 // of kvraft. The sides take turns under the same load, so that a change in the machine's speed affects both.
 
 import { readFileSync } from "node:fs";

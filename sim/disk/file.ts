@@ -46,7 +46,6 @@ class Content {
     return this.#bytes.slice(from, Math.min(to, this.size));
   }
 
-  /** Bytes between the old end and the new one are zero. */
   /** Pads the content with zeros to at least `size` bytes. */
   grow(size: number): void {
     if (size <= this.size) return;

@@ -110,7 +110,6 @@ function unchanged(key: string, row: TimedKeyValue | null): Condition {
     : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
 }
 
-/** The reply for a compacted revision is the only one with a single element. */
 const revisionOf = ([revision]: Found): number => revision;
 
 /** Identifies a listed range, so that listing it twice gives one condition. */
