@@ -5,7 +5,6 @@ import { emitWarning, Internal, sleepOn, type CallOptions, type Clock, type Runt
 import { Layout } from "./layout.js";
 import type { WorkSettings } from "./options.js";
 import type { Reporter } from "./reporter.js";
-import type { Slots } from "./slots.js";
 
 export interface QueueContext {
   readonly name: string;
@@ -18,7 +17,11 @@ export interface QueueContext {
 export interface WorkerContext extends QueueContext {
   readonly settings: WorkSettings;
   readonly reporter: Reporter;
-  readonly slots: Slots;
+  /**
+   * `busy` counts the handlers that run. The dispatcher keeps to the concurrency too, but it prefetches, and cannot see
+   * a handler that goes on after `finish`, or after its lease.
+   */
+  readonly slots: { busy: number; onFree: () => void };
   /** Aborts when the worker must start no further task. */
   readonly closing: AbortSignal;
 }

@@ -9,7 +9,7 @@
 //     NAME/.claims/WORKER/.NOTE   the worker's notes; see takeover.ts
 //     NAME/.dispatcher            the dispatching worker, on its lease
 //
-//     TASK = TIME-UNIQUE/MOVES.ATTEMPT.FAILURES.LOSSES/ID
+//     TASK = TIME-UNIQUE/MOVES.ATTEMPT.FAILURES.LOSSES.STRIKES/ID
 //
 // A task stays in its key while it runs, so its data is written once. Any other change *moves* it: one transaction
 // deletes the key and puts a new one. MOVES rises each time, so no key is used twice, and an attempt may end its task
@@ -34,6 +34,8 @@ export interface TaskState {
   readonly failures: number;
   /** How often in a row the task was lost with its worker; see takeover.ts. */
   readonly losses: number;
+  /** How many of those losses fell into its turn. */
+  readonly strikes: number;
 }
 
 export interface StoredTask {
@@ -44,10 +46,10 @@ export interface StoredTask {
   readonly json: string;
 }
 
-export const FIRST_ATTEMPT = { attempt: 1, failures: 0, losses: 0 } as const;
+export const FIRST_ATTEMPT = { attempt: 1, failures: 0, losses: 0, strikes: 0 } as const;
 
 const TIME_DIGITS = 14;
-const TASK = /^(\d{14})-([^/]+)\/(\d+)\.(\d+)\.(\d+)\.(\d+)\/(.*)$/s;
+const TASK = /^(\d{14})-([^/]+)\/(\d+)\.(\d+)\.(\d+)\.(\d+)\.(\d+)\/(.*)$/s;
 
 export class Layout {
   /** Each of these five is a prefix. */
@@ -103,8 +105,11 @@ export function keyAt(prefix: string, timeMs: number): string {
 }
 
 /** Returns a task's key, below the prefix of a lane or of the dead letters. */
-export function keyOf(prefix: string, { timeMs, unique, moves, attempt, failures, losses, id }: TaskState): string {
-  return `${keyAt(prefix, timeMs)}-${unique}/${moves}.${attempt}.${failures}.${losses}/${id}`;
+export function keyOf(
+  prefix: string,
+  { timeMs, unique, moves, attempt, failures, losses, strikes, id }: TaskState,
+): string {
+  return `${keyAt(prefix, timeMs)}-${unique}/${moves}.${attempt}.${failures}.${losses}.${strikes}/${id}`;
 }
 
 export function keyAfterMove(prefix: string, state: TaskState, changes: Partial<TaskState>): string {
@@ -125,7 +130,9 @@ export function isTask(prefix: string, key: string): boolean {
 }
 
 export function stateOf(prefix: string, key: string): TaskState {
-  const [, time, unique, moves, attempt, failures, losses, id] = TASK.exec(key.slice(prefix.length)) as RegExpExecArray;
+  const [, time, unique, moves, attempt, failures, losses, strikes, id] = TASK.exec(
+    key.slice(prefix.length),
+  ) as RegExpExecArray;
   return {
     timeMs: Number(time),
     unique: unique as string,
@@ -134,5 +141,6 @@ export function stateOf(prefix: string, key: string): TaskState {
     attempt: Number(attempt),
     failures: Number(failures),
     losses: Number(losses),
+    strikes: Number(strikes),
   };
 }

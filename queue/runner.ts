@@ -78,7 +78,7 @@ export class Runner {
     if (!isStoreFull && failures >= settings.attempts) return this.#retry(() => this.#mover.bury(task, textOf(error)));
 
     const delayMs = isStoreFull ? Math.min(attempt * DEFAULT_BACKOFF_MS, MAX_FULL_WAIT_MS) : this.#backoffMs(failures);
-    const changes = { timeMs: timeOfDay(runtime) + delayMs, failures, attempt: attempt + 1, losses: 0 };
+    const changes = { timeMs: timeOfDay(runtime) + delayMs, failures, attempt: attempt + 1, losses: 0, strikes: 0 };
     return this.#retry(() => this.#mover.requeue(task, "delayed", changes));
   }
 

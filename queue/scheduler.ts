@@ -1,6 +1,5 @@
-// Decides when each task that a shift has received starts: once it has a slot, and in a turn of its own if it is a
-// suspect (isolation.ts). If no slot becomes free for a while, it returns the tasks that wait for one, because another
-// worker may be idle.
+// Starts the tasks that a shift has received, in order: each once it has a slot, and no suspect has its turn
+// (isolation.ts). If none can start for a while, it returns them, because another worker may be idle.
 
 import type { WorkerContext } from "./context.js";
 import { Isolation, settlesWithin } from "./isolation.js";
@@ -20,59 +19,77 @@ export class Scheduler {
   readonly #isolation: Isolation;
   /** Aborts when the shift must start no further task. */
   readonly #leaving: AbortSignal;
-  /** The tasks that have no slot yet. */
+  readonly #fail: (error: unknown) => void;
   readonly #waiting = new Set<StoredTask>();
-  #admitted = 0;
+  #starts = 0;
   #stallMs = STALL_MS;
   #isWatchingForStall = false;
 
-  constructor(context: WorkerContext, runner: Runner, leaving: AbortSignal) {
+  /** `fail` gets the errors after which the shift cannot go on. */
+  constructor(context: WorkerContext, runner: Runner, leaving: AbortSignal, fail: (error: unknown) => void) {
     this.#context = context;
     this.#runner = runner;
     this.#isolation = Isolation.of(context.kv);
     this.#leaving = leaving;
+    this.#fail = fail;
+    context.slots.onFree = this.#startWaiting;
   }
 
-  /** Runs the tasks of a claim. It rejects only if the shift cannot go on. */
-  async run(claimed: string[]): Promise<void> {
-    const tasks = await this.#runner.read(claimed);
-    for (const task of tasks) this.#waiting.add(task);
-    const runs = tasks.map((task) => this.#context.slots.run(1, () => this.#runInSlot(task)));
-    await Promise.all([...runs, this.#watchForStall()]);
+  /** Takes the tasks of a claim. */
+  async receive(claimed: string[]): Promise<void> {
+    for (const task of await this.#runner.read(claimed)) this.#waiting.add(task);
+    this.#startWaiting();
+    await this.#watchForStall();
   }
 
-  #runInSlot(task: StoredTask): Promise<void> | undefined {
-    const wasWaiting = this.#waiting.delete(task);
-    if (!wasWaiting) return undefined;
-    this.#admitted++;
-    this.#stallMs = STALL_MS;
-    return isSuspect(task.state) ? this.#runSuspect(task) : this.#isolation.runOrdinary(() => this.#start(task));
+  readonly #startWaiting = (): void => {
+    const { slots, settings } = this.#context;
+    for (const task of this.#waiting) {
+      if (this.#leaving.aborted || slots.busy >= settings.concurrency) return;
+      const { afterTurn } = this.#isolation;
+      if (afterTurn !== undefined) return void afterTurn.add(this.#startWaiting);
+
+      this.#waiting.delete(task);
+      this.#starts++;
+      this.#stallMs = STALL_MS;
+      this.#runInSlot(task).catch(this.#fail);
+    }
+  };
+
+  async #runInSlot(task: StoredTask): Promise<void> {
+    const { slots } = this.#context;
+    slots.busy++;
+    try {
+      await (isSuspect(task.state) ? this.#runSuspect(task) : this.#isolation.track(this.#runner.run(task)));
+    } finally {
+      slots.busy--;
+      slots.onFree();
+    }
   }
 
   /** A suspect that outlasts its turn goes on beside the other tasks, and is no longer to blame for a crash. */
   async #runSuspect(task: StoredTask): Promise<void> {
     const { clock } = this.#context.runtime;
     let running: Promise<void> | undefined;
-    await this.#isolation.takeTurn(clock, async () => {
-      running = this.#start(task);
-      const limits = { timeoutMs: turnMsOf(task.state), signal: this.#runner.lost };
-      const hasEnded = await settlesWithin(clock, limits, running);
-      if (!hasEnded && !this.#runner.lost.aborted) await this.#runner.endTurn();
-    });
-    await running;
-  }
-
-  async #start(task: StoredTask): Promise<void> {
-    if (!this.#leaving.aborted) await this.#runner.run(task);
+    try {
+      await this.#isolation.takeTurn(clock, this.#leaving, async () => {
+        running = this.#runner.run(task);
+        const limits = { timeoutMs: turnMsOf(task.state), signal: this.#runner.lost };
+        const hasEnded = await settlesWithin(clock, limits, running);
+        if (!hasEnded) await this.#runner.endTurn();
+      });
+    } finally {
+      await running;
+    }
   }
 
   async #watchForStall(): Promise<void> {
     if (this.#isWatchingForStall) return;
     this.#isWatchingForStall = true;
     while (this.#waiting.size > 0 && !this.#leaving.aborted) {
-      const admitted = this.#admitted;
+      const starts = this.#starts;
       await this.#context.runtime.clock.sleep(this.#stallMs, this.#leaving).catch(() => {});
-      if (this.#admitted !== admitted) continue;
+      if (this.#starts !== starts) continue;
 
       // All of them go back together, so that none overtakes another.
       const tasks = [...this.#waiting];

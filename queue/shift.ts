@@ -72,11 +72,11 @@ export class Shift {
   async #followClaims(): Promise<void> {
     const { kv, keys } = this.#context;
     const prefix = keys.claimsOf(this.#name);
-    const scheduler = new Scheduler(this.#context, this.#runner, this.#leaving.signal);
+    const scheduler = new Scheduler(this.#context, this.#runner, this.#leaving.signal, this.end);
     for await (const { changes } of kv.follow(prefix, { signal: this.#leaving.signal })) {
       for (const change of changes) {
         if (change.type === "delete" || isNote(change.key)) continue;
-        scheduler.run(keys.decodeClaim(change.entry.value)).catch(this.end);
+        scheduler.receive(keys.decodeClaim(change.entry.value)).catch(this.end);
       }
     }
   }

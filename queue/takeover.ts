@@ -2,7 +2,7 @@
 //
 // A crash *loses* all the tasks of a process, and nothing shows which of them is to blame. So a loss is no failure.
 // Instead, a task that was lost twice in a row becomes a *suspect*, and starts in a turn of its own (isolation.ts). For
-// that turn, its worker keeps the note `ALONE`. Only a loss with that note counts against a suspect, so the tasks that
+// that turn, its worker keeps the note `ALONE`. Only a loss with that note is a *strike*, so the tasks that
 // a dead worker was given and never started stay out of the dead letters. One such loss is no proof, because a worker
 // can also be cut off, even between the note and the start. So it takes two.
 //
@@ -15,7 +15,7 @@ import type { StoredTask, TaskState } from "./layout.js";
 import { Mover } from "./moves.js";
 
 const SUSPECT_LOSSES = 2;
-const MAX_LOSSES = SUSPECT_LOSSES + 2;
+const MAX_STRIKES = 2;
 const KILLED = "its worker has died or lost its lease twice while this task was the last that had started";
 const FIRST_TURN_MS = 10_000;
 const MAX_TURN_MS = 600_000;
@@ -23,9 +23,8 @@ const MAX_TURN_MS = 600_000;
 export const isSuspect = ({ losses }: TaskState): boolean => losses >= SUSPECT_LOSSES;
 
 /** A suspect's turn doubles with each loss, so that a task which takes long to kill its process is caught too. */
-export function turnMsOf({ attempt, failures }: TaskState): number {
-  const allLosses = attempt - 1 - failures;
-  return Math.min(FIRST_TURN_MS * 2 ** (allLosses - SUSPECT_LOSSES), MAX_TURN_MS);
+export function turnMsOf({ losses }: TaskState): number {
+  return Math.min(FIRST_TURN_MS * 2 ** (losses - SUSPECT_LOSSES), MAX_TURN_MS);
 }
 
 /** The worker's key must be gone, so that it gets no further claim. */
@@ -39,11 +38,11 @@ export async function takeOver(context: QueueContext, worker: string, call: Call
 
   const moveLost = async (task: StoredTask): Promise<void> => {
     const { key, state } = task;
-    const isCounted = !wasClosing && (!isSuspect(state) || alone?.has(key) === true);
-    const losses = state.losses + Number(isCounted);
-    if (losses >= MAX_LOSSES) return await mover.bury(task, KILLED);
+    const losses = state.losses + Number(!wasClosing);
+    const strikes = state.strikes + Number(!wasClosing && alone?.has(key) === true);
+    if (strikes >= MAX_STRIKES) return await mover.bury(task, KILLED);
     // The task keeps its time, and so its place ahead of a backlog.
-    await mover.requeue(task, task.lane, { attempt: state.attempt + 1, losses });
+    await mover.requeue(task, task.lane, { attempt: state.attempt + 1, losses, strikes });
   };
 
   const ordinary = claims.filter(({ key }) => !isNote(key));

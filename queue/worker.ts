@@ -7,7 +7,6 @@ import type { Worker } from "./contract.js";
 import type { WorkSettings } from "./options.js";
 import { isClosed, Reporter } from "./reporter.js";
 import { Shift } from "./shift.js";
-import { Slots } from "./slots.js";
 
 export class QueueWorker implements Worker {
   readonly #context: WorkerContext;
@@ -17,21 +16,21 @@ export class QueueWorker implements Worker {
 
   constructor(context: QueueContext, settings: WorkSettings) {
     const reporter = new Reporter(context.name, context.runtime, settings.onError);
-    const slots = new Slots(settings.concurrency);
+    const slots = { busy: 0, onFree: () => {} };
     this.#context = { ...context, settings, reporter, slots, closing: this.#closing.signal };
     bindMethods(this, ["close", Symbol.asyncDispose]);
     this.#ended = this.#work();
   }
 
   async #work(): Promise<void> {
-    const { reporter, closing, slots, settings } = this.#context;
+    const { reporter, closing, slots } = this.#context;
     try {
       await reporter.retry(closing, () => this.#workOneShift());
     } catch (error) {
       if (!closing.aborted && !isClosed(error)) reporter.report(error);
     }
     // A handler may still run although its lease has ended.
-    await slots.run(settings.concurrency, () => {});
+    while (slots.busy > 0) await new Promise<void>((resolve) => (slots.onFree = resolve));
   }
 
   async #workOneShift(): Promise<void> {

@@ -53,9 +53,10 @@ function shareOfTransaction(op: TransactionWrite): number | undefined {
   const share = lowest(steps.map(reserveShareOf));
   if (share === undefined) return undefined;
 
-  const [worker] = op[TransactionAt.conditions].find(([key]) => isInPart(key, QUEUE_WORKERS)) ?? [];
-  const isOwn = ([, key]: TransactionOp): boolean => key !== worker && key.includes("/.");
-  if (worker !== undefined && steps.every(isOwn)) return ReserveShare.job;
+  const [worker = ""] = op[TransactionAt.conditions].find(([key]) => isInPart(key, QUEUE_WORKERS)) ?? [];
+  const queuePrefix = worker.slice(0, worker.indexOf("/.") + 2);
+  const isOwn = ([, key]: TransactionOp): boolean => key !== worker && key.startsWith(queuePrefix);
+  if (worker !== "" && steps.every(isOwn)) return ReserveShare.job;
   const [kind, key] = steps[0] as TransactionOp;
   return kind === OpKind.delete && isInPart(key, QUEUE_TASKS) ? ReserveShare.finish : share;
 }

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Runs the code of docs/use/queue.md as it is printed.
 
 import { readFileSync } from "node:fs";

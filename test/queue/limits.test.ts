@@ -74,6 +74,7 @@ test("an id or a key that looks like a worker's gets no part of the reserve", as
   const writes = [
     ...["a/.workers/b", ".tasks/b"].map((id) => queue.add(1, { id })),
     kv.put(key, ""),
+    kv.compare([[key, "version", "=", 0]], [["put", "files/.env", ""]]),
     kv.put(key, "", { ttlMs: 1000 }),
     kv.transaction(async (tx) => tx.put(key, await tx.get(key))),
   ];

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Workers that die, pause or are cut off, and tasks that kill them.
 
 import { expect, test } from "vitest";
@@ -209,7 +210,7 @@ test("a suspect that waits for a handler which hangs holds the others up for ten
     spawn(({ data }) => (runs.push(data), data !== "hangs" || forever()), { concurrency: 4 });
     await queue.add("hangs");
     await sleep(1000);
-    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2/`, '"suspect"');
+    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2.0/`, '"suspect"');
     await queue.add("quick");
     await sleep(9000);
     expect(runs).toEqual(["hangs"]);
@@ -219,7 +220,7 @@ test("a suspect that waits for a handler which hangs holds the others up for ten
 
 test("a suspect that hangs holds the others up for ten seconds", () =>
   queueStory(async ({ kv, queue, spawn, sleep }) => {
-    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2/`, '"suspect"');
+    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2.0/`, '"suspect"');
     await queue.add("quick");
     const runs = [];
     spawn(({ data }) => (runs.push(data), data === "quick" || forever()), { concurrency: 4 });
@@ -232,7 +233,7 @@ test("a suspect that hangs holds the others up for ten seconds", () =>
 test("suspects that hang each get a turn, and are not blamed for the crashes after it", () =>
   queueStory(async ({ kv, queue, spawn, sleep }) => {
     // Each has been lost alone once already.
-    for (const n of range(2)) await kv.put(`${NAME}/.tasks/ready/00000000000001-${n}/0.3.0.3/`, String(n));
+    for (const n of range(2)) await kv.put(`${NAME}/.tasks/ready/00000000000001-${n}/0.3.0.2.1/`, String(n));
     const runs = [];
     const program = spawn(({ data }) => (runs.push(data), forever()), { concurrency: 4, ttlMs: 2000 });
     await sleep(22_000);
@@ -253,4 +254,33 @@ test("a task that takes a minute to kill its process is buried too", () =>
       if (!program.isOn) program.start();
     }
     expect(await deadLettersOf(queue)).toMatchObject([{ data: "slow killer", attempt: 7 }]);
+  }));
+
+test("another queue's worker closes at once during a suspect's turn, and hands its task on", () =>
+  queueStory(async ({ cluster, kv, queue, sleep }) => {
+    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.9.0.8.0/`, '"suspect"');
+    queue.work(forever, QUIET);
+    await sleep(1000);
+    const other = openQueue(kv, "t/other");
+    const runs = [];
+    const worker = other.work(() => runs.push("paused"));
+    await other.add(1);
+    await sleep(1000);
+    cluster.spawn((clerk) => void openQueue(clerk, "t/other").work(() => runs.push("idle")));
+    await sleep(5000);
+    expect(runs).toEqual(["idle"]);
+    await worker.close({ timeoutMs: 1000 });
+  }));
+
+test("a suspect that loses its lease as its turn ends keeps its slot until it stops", () =>
+  queueStory(async ({ cluster, kv, spawn, sleep }) => {
+    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2.0/`, '"suspect"');
+    const attempts = [];
+    const program = spawn(({ attempt }) => (attempts.push(attempt), forever()));
+    await sleep(8000);
+    const heal = cluster.partition([program]);
+    await sleep(15_000);
+    heal();
+    await sleep(30_000);
+    expect(attempts).toEqual([3]);
   }));

@@ -31,7 +31,7 @@ describe("order and time", () => {
 
   test("a task without a delay starts at once, even if its adder's clock is an hour ahead", () =>
     queueStory(async ({ kv, spawn, sleep }) => {
-      await kv.put(`${NAME}/.tasks/ready/0${Date.now() + 3_600_000}-a/0.1.0.0/`, "7");
+      await kv.put(`${NAME}/.tasks/ready/0${Date.now() + 3_600_000}-a/0.1.0.0.0/`, "7");
       const seen = [];
       spawn(({ data }) => void seen.push(data));
       await sleep(1000);
@@ -192,7 +192,7 @@ describe("failures", () => {
   test("keys and values that no queue has written stop nothing", () =>
     queueStory(async ({ kv, queue, spawn, sleep }) => {
       await kv.put(`${NAME}/.tasks/ready/0`, "foreign");
-      await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.1.0.0/`, "not JSON");
+      await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.1.0.0.0/`, "not JSON");
       await queue.add("good");
       const seen = [];
       spawn(({ data }) => void seen.push(data), { attempts: 1 });

@@ -85,9 +85,9 @@ export const queueMutants: readonly Mutant[] = [
     "takeover",
     "suspect-in-company",
     "a suspect runs beside other tasks",
-    "queue/isolation",
-    "while (this.#lastTurn !== undefined) await this.#lastTurn;",
-    "",
+    "queue/scheduler",
+    "if (afterTurn !== undefined) return void afterTurn.add(this.#startWaiting);",
+    "void afterTurn;",
   ),
   caught(
     "limits",
