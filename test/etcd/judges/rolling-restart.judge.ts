@@ -114,8 +114,14 @@ test("etcdctl with one endpoint keeps a lease of 5 s on a node that does not cat
   const node = await cluster.start(follower);
   vi.spyOn(node.groupOf("kv").kv.replica, "isCurrent", "get").mockReturnValue(false);
 
-  await cluster.post((follower % 3) + 1, "lease/grant", { ID: 7, TTL: 5 });
+  const other = (follower % 3) + 1;
+  await cluster.post(other, "lease/grant", { ID: 7, TTL: 5 });
   const etcdctl = new Child(program("etcdctl"), [`--endpoints=${cluster.url(follower)}`, "lease", "keep-alive", "7"]);
+  // A real client runs already. So the time that etcdctl takes to start does not count against its lease.
+  await eventually("etcdctl has connected", async () => {
+    await cluster.post(other, "lease/keepalive", { ID: 7 });
+    return node.status().etcd.connections > 0;
+  });
   await etcdctl.until("the lease outlasts its TTL", () => etcdctl.stdout.split("keepalived with TTL(5)").length > 4);
   await etcdctl.kill();
 });
