@@ -90,6 +90,20 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   );
 
   test(
+    "a restored node whose address is silent at first gives the old nodes no time to elect a leader",
+    story(async (pool, backup) => {
+      stop(pool, 1, 2, 3);
+      await restoreFirst(pool, backup);
+      for (const id of [2, 3]) pool.cut(1, id);
+      await Promise.all([2, 3].map((id) => pool.net.start(id, { electionTimeout: 100, heartbeatInterval: 20 })));
+      await pool.sleep(500);
+      for (const id of [2, 3]) pool.heal(1, id);
+      await pool.sleep(10_000);
+      expect(failed(pool)).toEqual([2, 3]);
+    }),
+  );
+
+  test(
     "an old node that has found the restored node gives no vote to one that cannot reach it",
     story(async (pool, backup) => {
       stop(pool, 1, 2, 3);
