@@ -166,7 +166,7 @@ export class Dispatcher {
     const conditions = [fence];
     const writes = spent.map((key): TxnOp => ["delete", key]);
     for (const [{ name, concurrency }, { key, tasks }] of claims) {
-      // A worker that has died or begun to close would never look at the claim.
+      // A worker that has died or begun to close would never look at the claim, and a stalled one would return it.
       conditions.push([keys.workers + name, "value", "=", String(concurrency)]);
       writes.push(["put", key, keys.encodeClaim([...tasks])]);
     }

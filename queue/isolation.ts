@@ -5,35 +5,54 @@ import { getOrMake, withDeadline, type CallOptions, type Clock } from "../runtim
 
 /** A suspect starts when the running tasks have ended, or have shown for this long that they are slow. */
 const DRAIN_MS = 10_000;
+/** After a turn, only other tasks may start, for as long as the turn took, or this long. So no queue starves. */
+const MAX_REST_MS = 1000;
 
 export class Isolation {
   static readonly #byClerk = new WeakMap<object, Isolation>();
   readonly #running = new Set<Promise<void>>();
-  /** What to call at the end of the present turn. It is undefined between two turns. */
-  afterTurn: Set<() => void> | undefined;
+  #phase: "turn" | "rest" | "open" = "open";
+  #listeners = new Set<() => void>();
 
   static of(clerk: object): Isolation {
     return getOrMake(Isolation.#byClerk, clerk, () => new Isolation());
   }
 
-  /** Makes the next turn wait for a task that is no suspect. */
+  admits(isSuspect: boolean): boolean {
+    return this.#phase === "open" || (this.#phase === "rest" && !isSuspect);
+  }
+
+  /** Calls `listener` once, when more tasks are admitted. */
+  onChange(listener: () => void): void {
+    this.#listeners.add(listener);
+  }
+
+  /** Makes the next turn wait for a task. */
   track(running: Promise<void>): Promise<void> {
     this.#running.add(running);
     return running.finally(() => this.#running.delete(running));
   }
 
-  /** No other turn may be under way. This one lasts until `work` has settled, or until `signal` aborts before it. */
+  /** A suspect must be admitted. Its turn lasts until `work` has settled, or until `signal` aborts before it. */
   async takeTurn(clock: Clock, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
-    const listeners = (this.afterTurn = new Set<() => void>());
+    const startMs = clock.now();
+    this.#phase = "turn";
     try {
       await settlesWithin(clock, { timeoutMs: DRAIN_MS, signal }, Promise.allSettled(this.#running));
       if (signal.aborted) return;
       this.#running.clear();
       await work();
     } finally {
-      this.afterTurn = undefined;
-      for (const listener of listeners) listener();
+      clock.setTimeout(() => this.#enter("open"), Math.min(clock.now() - startMs, MAX_REST_MS));
+      this.#enter("rest");
     }
+  }
+
+  #enter(phase: "rest" | "open"): void {
+    const listeners = this.#listeners;
+    this.#phase = phase;
+    this.#listeners = new Set();
+    for (const listener of listeners) listener();
   }
 }
 

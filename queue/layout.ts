@@ -4,7 +4,7 @@
 //     NAME/.tasks/delayed/TASK    the same, for a task that has a due time
 //     NAME/.dead/TASK             the data, a line break, and the last error
 //     NAME/.ids/ID                empty, with a TTL
-//     NAME/.workers/WORKER        the worker's concurrency, on its lease; 0 while it closes
+//     NAME/.workers/WORKER        the worker's concurrency, on its lease; 0 while it closes or is stalled
 //     NAME/.claims/WORKER/CLAIM   a JSON list of the tasks that the worker was given at once, as "ready/TASK"
 //     NAME/.claims/WORKER/.NOTE   the worker's notes; see takeover.ts
 //     NAME/.dispatcher            the dispatching worker, on its lease

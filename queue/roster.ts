@@ -16,7 +16,7 @@ const MAX_PREFETCH = 16;
 
 export interface WorkerLoad {
   readonly name: string;
-  /** It is 0 for a worker that closes, or whose key has not been seen. */
+  /** It is 0 for a worker that closes, is stalled, or whose key has not been seen. */
   concurrency: number;
   prefetch: number;
   claimed: number;

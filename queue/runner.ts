@@ -1,7 +1,7 @@
 // Runs the tasks of one shift (shift.ts), and stores their outcomes. scheduler.ts decides when.
 
 import { codeOf, LeaseEndedError, type Comparison, type TxnOp, type TxnResult } from "../kvraft/internal.js";
-import { timeOfDay, withDeadline, type CallOptions } from "../runtime/index.js";
+import { ignoreExpected, timeOfDay, withDeadline, type CallOptions } from "../runtime/index.js";
 import { Attempt } from "./attempt.js";
 import { ALONE, CLOSING, readClaims, readTasks } from "./claims.js";
 import { untilAborted, type WorkerContext } from "./context.js";
@@ -42,11 +42,17 @@ export class Runner {
   }
 
   async run(task: StoredTask): Promise<void> {
+    this.#started.add(task.key);
+    if (isSuspect(task.state)) await this.noteTurn([task.key]);
+    // The worker may have begun to close during that write.
+    await (this.#context.closing.aborted ? this.giveBack([task]) : this.#attempt(task));
+    this.#started.delete(task.key);
+    if (this.#started.size === 0) this.#onIdle?.();
+  }
+
+  async #attempt(task: StoredTask): Promise<void> {
     const { kv, settings, reporter } = this.#context;
     const attempt = new Attempt(kv, task, this.lost);
-    this.#started.add(task.key);
-    if (isSuspect(task.state)) await this.#writeNote(ALONE, [task.key]);
-
     this.lost.throwIfAborted();
     const failure = await attempt.run(settings.handler);
     // If its signal has aborted, the handler may have stopped halfway, so its outcome does not count.
@@ -54,19 +60,20 @@ export class Runner {
 
     if (failure !== undefined) reporter.report(failure.error, task.state);
     if (!attempt.isFinished) await (failure ? this.#storeFailure(task, failure.error) : this.#deletes.add(task.key));
-    this.#started.delete(task.key);
-    if (this.#started.size === 0) this.#onIdle?.();
   }
 
-  async #writeNote(name: string, tasks: readonly string[]): Promise<void> {
-    const note: TxnOp = ["put", this.#claimsPrefix + name, this.#context.keys.encodeClaim(tasks)];
+  /** Notes which suspect has its turn, if any. */
+  async noteTurn(tasks: readonly string[]): Promise<void> {
+    const note: TxnOp = ["put", this.#claimsPrefix + ALONE, this.#context.keys.encodeClaim(tasks)];
     const { ok } = await this.#write([this.#isRegistered], [note]);
     if (!ok) throw new LeaseEndedError("work");
   }
 
-  /** Notes that no suspect runs alone any more. */
-  endTurn(): Promise<void> {
-    return this.#writeNote(ALONE, []);
+  /** This write goes on after the shift has ended, because a `close` may have too short a timeout for it. */
+  async noteClosing(): Promise<void> {
+    const { kv, settings } = this.#context;
+    const note: TxnOp = ["put", this.#claimsPrefix + CLOSING, "[]"];
+    await kv.compare([this.#isRegistered], [note], [], { timeoutMs: settings.ttlMs }).catch(ignoreExpected);
   }
 
   #storeFailure(task: StoredTask, error: unknown): Promise<void> {
@@ -103,7 +110,6 @@ export class Runner {
    */
   async drain(): Promise<void> {
     const { kv, runtime } = this.#context;
-    await this.#writeNote(CLOSING, []);
     const claims = await this.#retry(() => readClaims(this.#context, this.#claimsPrefix, this.#call));
     const unstarted = [...new Set(claims.flatMap(({ tasks }) => [...tasks]))].filter((key) => !this.#started.has(key));
     await this.giveBack(await this.read(unstarted));

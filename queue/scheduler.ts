@@ -1,5 +1,6 @@
 // Starts the tasks that a shift has received, in order: each once it has a slot, and no suspect has its turn
-// (isolation.ts). If none can start for a while, it returns them, because another worker may be idle.
+// (isolation.ts). If none can start for a while, the worker is *stalled*. It then returns them, because another worker
+// may be idle, and takes no more until one could start.
 
 import type { WorkerContext } from "./context.js";
 import { Isolation, settlesWithin } from "./isolation.js";
@@ -8,51 +9,55 @@ import { STALL_MS } from "./roster.js";
 import type { Runner } from "./runner.js";
 import { isSuspect, turnMsOf } from "./takeover.js";
 
-/**
- * The dispatcher may hand a returned task to the same worker, so a worker that stays stuck waits longer, up to this.
- */
-const MAX_STALL_MS = 2000;
+/** What a scheduler needs of its shift. */
+export interface ShiftControl {
+  /** Aborts when the shift must start no further task. */
+  readonly leaving: AbortSignal;
+  /** Gets the errors after which the shift cannot go on. */
+  readonly fail: (error: unknown) => void;
+  /** Tells the dispatcher whether to give this worker tasks. */
+  readonly setStalled: (isStalled: boolean) => void;
+}
 
 export class Scheduler {
   readonly #context: WorkerContext;
   readonly #runner: Runner;
+  readonly #shift: ShiftControl;
   readonly #isolation: Isolation;
-  /** Aborts when the shift must start no further task. */
-  readonly #leaving: AbortSignal;
-  readonly #fail: (error: unknown) => void;
   readonly #waiting = new Set<StoredTask>();
+  #lastRead: Promise<void> | undefined;
   #starts = 0;
-  #stallMs = STALL_MS;
   #isWatchingForStall = false;
 
-  /** `fail` gets the errors after which the shift cannot go on. */
-  constructor(context: WorkerContext, runner: Runner, leaving: AbortSignal, fail: (error: unknown) => void) {
+  constructor(context: WorkerContext, runner: Runner, shift: ShiftControl) {
     this.#context = context;
     this.#runner = runner;
+    this.#shift = shift;
     this.#isolation = Isolation.of(context.kv);
-    this.#leaving = leaving;
-    this.#fail = fail;
     context.slots.onFree = this.#startWaiting;
   }
 
-  /** Takes the tasks of a claim. */
+  /** Takes the tasks of a claim. The reads of several claims overlap, but their tasks keep the order. */
   async receive(claimed: string[]): Promise<void> {
-    for (const task of await this.#runner.read(claimed)) this.#waiting.add(task);
-    this.#startWaiting();
+    this.#lastRead = Promise.all([this.#runner.read(claimed), this.#lastRead]).then(([tasks]) => {
+      for (const task of tasks) this.#waiting.add(task);
+      return this.#startWaiting();
+    });
+    await this.#lastRead;
     await this.#watchForStall();
   }
 
   readonly #startWaiting = (): void => {
     const { slots, settings } = this.#context;
-    for (const task of this.#waiting) {
-      if (this.#leaving.aborted || slots.busy >= settings.concurrency) return;
-      const { afterTurn } = this.#isolation;
-      if (afterTurn !== undefined) return void afterTurn.add(this.#startWaiting);
+    while (!this.#shift.leaving.aborted && slots.busy < settings.concurrency) {
+      const [task] = this.#waiting;
+      const mayStart = this.#isolation.admits(task !== undefined && isSuspect(task.state));
+      if (!mayStart) return this.#isolation.onChange(this.#startWaiting);
+      if (task === undefined) return this.#shift.setStalled(false);
 
       this.#waiting.delete(task);
       this.#starts++;
-      this.#stallMs = STALL_MS;
-      this.#runInSlot(task).catch(this.#fail);
+      this.#runInSlot(task).catch(this.#shift.fail);
     }
   };
 
@@ -72,11 +77,11 @@ export class Scheduler {
     const { clock } = this.#context.runtime;
     let running: Promise<void> | undefined;
     try {
-      await this.#isolation.takeTurn(clock, this.#leaving, async () => {
-        running = this.#runner.run(task);
+      await this.#isolation.takeTurn(clock, this.#shift.leaving, async () => {
+        running = this.#isolation.track(this.#runner.run(task));
         const limits = { timeoutMs: turnMsOf(task.state), signal: this.#runner.lost };
         const hasEnded = await settlesWithin(clock, limits, running);
-        if (!hasEnded) await this.#runner.endTurn();
+        if (!hasEnded) await this.#runner.noteTurn([]);
       });
     } finally {
       await running;
@@ -85,16 +90,17 @@ export class Scheduler {
 
   async #watchForStall(): Promise<void> {
     if (this.#isWatchingForStall) return;
+    const { leaving, setStalled } = this.#shift;
     this.#isWatchingForStall = true;
-    while (this.#waiting.size > 0 && !this.#leaving.aborted) {
+    while (this.#waiting.size > 0 && !leaving.aborted) {
       const starts = this.#starts;
-      await this.#context.runtime.clock.sleep(this.#stallMs, this.#leaving).catch(() => {});
+      await this.#context.runtime.clock.sleep(STALL_MS, leaving).catch(() => {});
       if (this.#starts !== starts) continue;
 
       // All of them go back together, so that none overtakes another.
       const tasks = [...this.#waiting];
       this.#waiting.clear();
-      this.#stallMs = Math.min(2 * this.#stallMs, MAX_STALL_MS);
+      setStalled(true);
       await this.#runner.giveBack(tasks);
     }
     this.#isWatchingForStall = false;

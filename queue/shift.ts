@@ -22,6 +22,7 @@ export class Shift {
   /** Aborts with `#lost`, or when the worker begins to close. */
   readonly #leaving = new AbortController();
   readonly #runner: Runner;
+  #isStalled = false;
 
   constructor(context: WorkerContext, lease: Lease) {
     this.#context = context;
@@ -40,22 +41,29 @@ export class Shift {
 
   /** Resolves when the worker has closed in good order, and rejects if the shift has ended otherwise. */
   async run(): Promise<void> {
-    const { settings, closing } = this.#context;
+    const { closing } = this.#context;
     const lease = this.#lease;
     onAbort(lease.signal, () => this.end(lease.signal.reason));
-    const removeListener = onAbort(closing, () => this.#leaving.abort());
+    let closingNote: Promise<void> | undefined;
+    const removeListener = onAbort(closing, () => {
+      closingNote = this.#runner.noteClosing();
+      this.#leaving.abort();
+    });
     try {
       if (closing.aborted) return;
-      await this.#register(settings.concurrency);
+      await this.#register();
       await Promise.all([this.#followClaims(), this.#campaign()].map((work) => work.catch(this.#ignoreIfLeaving)));
-      await this.#register(0);
+      await Promise.all([this.#register(), closingNote]);
       await this.#runner.drain();
     } catch (error) {
       this.end(error);
       throw this.#lost.signal.reason;
     } finally {
       removeListener();
-      await lease.release();
+      await closingNote;
+      // A lease that is lost ends by itself, and the store may be out of reach.
+      const release = lease.release();
+      if (!lease.signal.aborted) await release;
     }
   }
 
@@ -63,8 +71,16 @@ export class Shift {
     if (!this.#leaving.signal.aborted) throw error;
   };
 
-  #register(concurrency: number): Promise<void> {
-    const { kv, keys } = this.#context;
+  readonly #setStalled = (isStalled: boolean): void => {
+    if (isStalled === this.#isStalled) return;
+    this.#isStalled = isStalled;
+    this.#context.reporter.retry(this.#lost.signal, () => this.#register()).catch(this.end);
+  };
+
+  /** Writes how many tasks the worker takes at present. */
+  #register(): Promise<void> {
+    const { kv, keys, settings, closing } = this.#context;
+    const concurrency = this.#isStalled || closing.aborted ? 0 : settings.concurrency;
     const options = { lease: this.#lease, ...untilAborted(this.#lost.signal) };
     return kv.put(keys.workers + this.#name, String(concurrency), options);
   }
@@ -72,7 +88,8 @@ export class Shift {
   async #followClaims(): Promise<void> {
     const { kv, keys } = this.#context;
     const prefix = keys.claimsOf(this.#name);
-    const scheduler = new Scheduler(this.#context, this.#runner, this.#leaving.signal, this.end);
+    const control = { leaving: this.#leaving.signal, fail: this.end, setStalled: this.#setStalled };
+    const scheduler = new Scheduler(this.#context, this.#runner, control);
     for await (const { changes } of kv.follow(prefix, { signal: this.#leaving.signal })) {
       for (const change of changes) {
         if (change.type === "delete" || isNote(change.key)) continue;

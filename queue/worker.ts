@@ -1,7 +1,7 @@
 // The result of `Queue.work`. It works one shift (shift.ts) after another, until it is closed.
 
 import { bindMethods, closeOptionsOf, LeaseEndedError } from "../kvraft/internal.js";
-import { errorBeforeStart, InvalidArgumentError, withDeadline, type CallOptions } from "../runtime/index.js";
+import { errorBeforeStart, Internal, InvalidArgumentError, withDeadline, type CallOptions } from "../runtime/index.js";
 import { untilAborted, type QueueContext, type WorkerContext } from "./context.js";
 import type { Worker } from "./contract.js";
 import type { WorkSettings } from "./options.js";
@@ -23,12 +23,15 @@ export class QueueWorker implements Worker {
   }
 
   async #work(): Promise<void> {
-    const { reporter, closing, slots } = this.#context;
+    const { reporter, closing, slots, runtime } = this.#context;
+    // The timers of a shared store do not keep its process alive.
+    runtime[Internal.processRef]?.ref();
     try {
       await reporter.retry(closing, () => this.#workOneShift());
     } catch (error) {
       if (!closing.aborted && !isClosed(error)) reporter.report(error);
     }
+    runtime[Internal.processRef]?.unref();
     // A handler may still run although its lease has ended.
     while (slots.busy > 0) await new Promise<void>((resolve) => (slots.onFree = resolve));
   }
@@ -46,12 +49,16 @@ export class QueueWorker implements Worker {
     const refusal = errorBeforeStart("close", options);
     if (refusal instanceof InvalidArgumentError) throw refusal;
 
+    const { runtime } = this.#context;
     this.#closing.abort();
+    runtime[Internal.processRef]?.ref();
     try {
-      await withDeadline(this.#context.runtime.clock, "close", options, this.#ended);
+      await withDeadline(runtime.clock, "close", options, this.#ended);
     } catch (error) {
       this.#shift?.end(new LeaseEndedError("work"));
       throw error;
+    } finally {
+      runtime[Internal.processRef]?.unref();
     }
   }
 

@@ -80,3 +80,27 @@ test("other processes go on while a handler blocks the dispatcher's event loop f
   await until(WAIT_MS, "the other process has run a task", () => kv.read("t/done/next"));
   expect(await queue.counts()).toEqual({ ...EMPTY, running: 1 });
 });
+
+/** Runs a program that has nothing but its worker to keep it alive, and resolves to its exit code and its last line. */
+async function runAlone(code: string): Promise<[number, string]> {
+  const before = `import { openQueue } from "${new URL("queue.js", BUILT_SERVER)}"`;
+  const program = await sharer(scratch(), `const queue = openQueue(kv, "q"); await queue.add(1); ${code}`, { before });
+  const line = await program.nextLine();
+  return [await program.ended, line];
+}
+
+test("on a shared store, a worker that has lost its lease keeps its process alive, and a closed one does not", async () => {
+  const code = `const worker = queue.work(({ attempt }) => {
+      if (attempt === 1) return Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+      worker.close().then(() => console.log("done"));
+    }, { ttlMs: 2000, onError() {} })`;
+  expect(await runAlone(code)).toEqual([0, "done"]);
+});
+
+test("on a shared store, close keeps the process alive until its timeout", async () => {
+  const code = `const worker = queue.work(() => {
+      worker.close({ timeoutMs: 500 }).catch((error) => console.log(error.code));
+      return new Promise(() => {});
+    })`;
+  expect(await runAlone(code)).toEqual([0, "TIMEOUT"]);
+});

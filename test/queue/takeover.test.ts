@@ -236,7 +236,7 @@ test("suspects that hang each get a turn, and are not blamed for the crashes aft
     for (const n of range(2)) await kv.put(`${NAME}/.tasks/ready/00000000000001-${n}/0.3.0.2.1/`, String(n));
     const runs = [];
     const program = spawn(({ data }) => (runs.push(data), forever()), { concurrency: 4, ttlMs: 2000 });
-    await sleep(22_000);
+    await sleep(32_000);
     expect(runs).toEqual([0, 1]);
     program.crash();
     spawn(() => {});
@@ -283,4 +283,40 @@ test("a suspect that loses its lease as its turn ends keeps its slot until it st
     heal();
     await sleep(30_000);
     expect(attempts).toEqual([3]);
+  }));
+
+/** Stores tasks that have lost their worker twice. */
+async function putSuspects(kv, count: number): Promise<void> {
+  for (const n of range(count)) await kv.put(`${NAME}/.tasks/ready/0000000000000${n}-a/0.3.0.2.0/`, String(n));
+}
+
+test("between two turns, another queue of the Clerk runs, and the next turn waits for the earlier suspect", () =>
+  queueStory(async ({ cluster, kv, sleep }) => {
+    await putSuspects(kv, 5);
+    const runs = [];
+    const record = ({ data }) => (runs.push(data), data === "urgent" || forever());
+    cluster.spawn((clerk) =>
+      [NAME, "t/urgent"].forEach((name) => openQueue(clerk, name).work(record, { concurrency: 8 })),
+    );
+    await sleep(1000);
+    await openQueue(kv, "t/urgent").add("urgent");
+    await sleep(18_000);
+    expect(runs).toEqual([0, "urgent"]);
+    await sleep(4000);
+    expect(runs).toEqual([0, "urgent", 1]);
+  }));
+
+test("a suspect does not start if its worker begins to close while it notes the turn", () =>
+  queueStory(async ({ kv, queue, sleep }) => {
+    await putSuspects(kv, 1);
+    const runs = [];
+    let closing;
+    const compare = (conditions, writes, ...rest) => {
+      if (writes[0][1].endsWith("/.alone")) closing = worker.close();
+      return kv.compare(conditions, writes, ...rest);
+    };
+    const worker = openQueue({ ...kv, compare }, NAME).work(({ data }) => runs.push(data));
+    await sleep(2000);
+    await closing;
+    expect([runs, await queue.counts()]).toEqual([[], { ...EMPTY, ready: 1 }]);
   }));

@@ -104,6 +104,35 @@ describe("order and time", () => {
       ]);
     }));
 
+  test("a stalled worker takes no task until it can start one", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const first = [];
+      const second = [];
+      spawn(({ data, finish }) => finish(() => first.push(data)).then(() => data === "slow" && sleep(60_000)));
+      await queue.add("slow");
+      await sleep(1000);
+      spawn(({ data }) => (second.push(data), sleep(5000)));
+      await sleep(1000);
+      for (const n of range(20)) await queue.add(n);
+      await sleep(12_000);
+      expect(ascending(second)).toEqual([0, 1, 2]);
+      await sleep(50_000);
+      expect(ascending([...first.slice(1), ...second])).toEqual(range(20));
+    }));
+
+  test("a lone worker keeps the order of ready and delayed tasks, although a read is slow", () =>
+    queueStory(async ({ cluster, queue, sleep }) => {
+      const seen = [];
+      for (const n of range(100)) await queue.add(n, { delayMs: n % 3 === 0 ? 1 : 0 }).then(() => sleep(2));
+      cluster.spawn((clerk) => {
+        let reads = 0;
+        const list = (...args) => sleep(++reads % 3 === 0 ? 20 : 0).then(() => clerk.list(...args));
+        openQueue({ ...clerk, list }, NAME).work(({ data }) => seen.push(data));
+      });
+      await untilDrained(queue, cluster.clock, 1000);
+      expect(seen).toEqual(range(100));
+    }, FAST));
+
   test("a lone worker keeps the order of quick and slow tasks", () =>
     queueStory(async ({ cluster, queue, spawn, sleep }) => {
       const seen = [];
@@ -272,18 +301,21 @@ describe("close", () => {
       expect(tasks.map(({ attempt }) => attempt)).toEqual([1, 2]);
     }));
 
-  test("however often it times out, a long task stays out of the dead letters", () =>
-    queueStory(async ({ queue, sleep }) => {
-      const attempts = [];
-      await queue.add("long");
-      for (const _ of range(6)) {
-        const worker = queue.work(({ attempt }) => (attempts.push(attempt), forever()), QUIET);
+  test.each([0, 1000])(
+    "however often it times out after %i ms, a long task stays out of the dead letters",
+    (timeoutMs) =>
+      queueStory(async ({ queue, sleep }) => {
+        const attempts = [];
+        await queue.add("long");
+        for (const _ of range(6)) {
+          const worker = queue.work(({ attempt }) => (attempts.push(attempt), forever()), QUIET);
+          await sleep(1000);
+          await worker.close({ timeoutMs }).catch(() => {});
+        }
         await sleep(1000);
-        await worker.close({ timeoutMs: 1000 }).catch(() => {});
-      }
-      await sleep(1000);
-      expect([attempts, await queue.counts()]).toEqual([[1, 2, 3, 4, 5, 6], { ...EMPTY, ready: 1 }]);
-    }));
+        expect([attempts, await queue.counts()]).toEqual([[1, 2, 3, 4, 5, 6], { ...EMPTY, ready: 1 }]);
+      }),
+  );
 
   test("it also waits for a handler that has outlived its lease", () =>
     queueStory(async ({ cluster, queue, sleep }) => {

@@ -86,8 +86,8 @@ export const queueMutants: readonly Mutant[] = [
     "suspect-in-company",
     "a suspect runs beside other tasks",
     "queue/scheduler",
-    "if (afterTurn !== undefined) return void afterTurn.add(this.#startWaiting);",
-    "void afterTurn;",
+    "if (!mayStart) return",
+    "if (!mayStart && task === undefined) return",
   ),
   caught(
     "limits",
