@@ -63,32 +63,20 @@ interface WatchedMachine extends Machine {
  */
 export function watchLog(machine: Machine, boot: number, { hub, onCore, runtime }: WatchContext): Watch {
   const { number: server } = machine;
-  const { clock } = runtime;
-  return (stepType, releaseType) => {
-    const stepListeners = hub.listeners(stepType);
-    const releaseListeners = hub.listeners(releaseType);
-    return {
-      begins: (state) => {
-        if (machine.boot === boot) onCore(server, state as unknown as CoreState);
-      },
-      stepped: (input, effects, state: ReplicaState) => {
-        if (machine.boot !== boot) return;
-        const seq = hub.next();
-        // Mixes the term and the commit index into the hash by which runs are compared for determinism.
-        runtime.note(state.term * 4096 + state.commitIndex);
-        if (stepListeners.length === 0) return;
-        const event = { type: stepType, seq, atMs: clock.now(), server, input, effects, state };
-        for (const listener of stepListeners) listener(event as never);
-      },
-      released: (effect, state: ReplicaState) => {
-        if (machine.boot !== boot) return;
-        const seq = hub.next();
-        if (releaseListeners.length === 0) return;
-        const event = { type: releaseType, seq, atMs: clock.now(), server, effect, state };
-        for (const listener of releaseListeners) listener(event as never);
-      },
-    };
-  };
+  return (stepType, releaseType) => ({
+    begins: (state) => {
+      if (machine.boot === boot) onCore(server, state as unknown as CoreState);
+    },
+    stepped: (input, effects, state: ReplicaState) => {
+      if (machine.boot !== boot) return;
+      // Mixes the term and the commit index into the hash by which runs are compared for determinism.
+      runtime.note(state.term * 4096 + state.commitIndex);
+      hub.emit(stepType, { server, input, effects, state } as never);
+    },
+    released: (effect, state: ReplicaState) => {
+      if (machine.boot === boot) hub.emit(releaseType, { server, effect, state } as never);
+    },
+  });
 }
 
 /** Reports each write when it begins, and when it is durable. If the plan says so, it also slows snapshots down. */

@@ -296,7 +296,6 @@ export class SimulatedCluster implements ClusterState {
   #makeNetwork(): LinkNetwork {
     const { hub } = this;
     const sent = hub.listeners("sent");
-    const delivered = hub.listeners("delivered");
     return new LinkNetwork(this.runtime, {
       conditions: this.plan.network,
       observer: {
@@ -308,12 +307,7 @@ export class SimulatedCluster implements ClusterState {
           const { diversions } = this.interventions;
           return diversions.size === 0 ? undefined : diversions.get(message.id);
         },
-        delivered: (message) => {
-          const seq = hub.next();
-          if (delivered.length === 0) return;
-          const event = { type: "delivered", seq, atMs: this.clock.now(), message } as const;
-          for (const listener of delivered) listener(event);
-        },
+        delivered: (message) => hub.emit("delivered", { message }),
         dropped: (message, why) => hub.emit("dropped", { message, why }),
         duplicated: (message) => hub.emit("duplicated", { message }),
         failed: (message, error) => this.#onHandlerError(message, error),
