@@ -87,12 +87,7 @@ const actions: Readonly<Record<string, Action>> = { add, list, remove };
 export function userCommand(program: Command, outside: Outside): void {
   const printNegativeResult = outside.err;
   const addClusterCommand = addActions(program, outside, printNegativeResult);
-  addClusterCommand(
-    "user",
-    (context, [action, name], texts) => (actions[action] as Action)(context, name, texts, outside),
-    userFlags,
-    parseArguments,
-  );
+  addClusterCommand("user", runAction, userFlags, parseArguments);
 }
 
 /** Returns the action and the user's name. It runs before the command connects to the cluster. */
@@ -105,6 +100,15 @@ async function parseArguments([typed = "", name]: readonly string[]): Promise<[a
     throw new InvalidArgumentError(`user ${action}: the user name is missing`);
   }
   return [action, name ?? ""];
+}
+
+async function runAction(
+  context: ClientContext,
+  [action, name]: [action: string, name: string],
+  texts: Texts,
+  outside: Outside,
+): Promise<CommandResult> {
+  return (actions[action] as Action)(context, name, texts, outside);
 }
 
 /** Adds a user, or changes an existing one. */
