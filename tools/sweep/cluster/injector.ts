@@ -6,6 +6,9 @@ import type { Link as NetLink, LinkConditions, LinkNetwork, Machine } from "../.
 import type { Fault } from "../plan/faults.js";
 import { RangeAt, type Link, type Range } from "../plan/shape.js";
 
+/** The disk's rate that each kind of fault sets. */
+const RATES = { syncFails: "syncErrorRate", writeFails: "writeErrorRate", shortWrites: "shortWriteRate" } as const;
+
 export type FaultOf<K extends Fault["kind"]> = Extract<Fault, { kind: K }>;
 type NetworkFault = FaultOf<"loss" | "delay" | "late" | "duplicate">;
 type DiskFault = FaultOf<"diskSlow" | "diskHung" | "diskFull" | "syncFails" | "writeFails" | "shortWrites">;
@@ -125,14 +128,10 @@ export class Injector {
         faults.capacityBytes = 0;
         return done(() => (faults.capacityBytes = Infinity));
       case "syncFails":
-        faults.syncErrorRate = fault.rate;
-        return done(() => (faults.syncErrorRate = 0));
       case "writeFails":
-        faults.writeErrorRate = fault.rate;
-        return done(() => (faults.writeErrorRate = 0));
       case "shortWrites":
-        faults.shortWriteRate = fault.rate;
-        return done(() => (faults.shortWriteRate = 0));
+        faults[RATES[fault.kind]] = fault.rate;
+        return done(() => (faults[RATES[fault.kind]] = 0));
     }
   }
 }
