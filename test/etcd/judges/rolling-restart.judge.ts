@@ -116,7 +116,9 @@ test("etcdctl with one endpoint keeps a lease of 5 s on a node that does not cat
 
   const other = (follower % 3) + 1;
   await cluster.post(other, "lease/grant", { ID: 7, TTL: 5 });
-  const etcdctl = new Child(program("etcdctl"), [`--endpoints=${cluster.url(follower)}`, "lease", "keep-alive", "7"]);
+  // The client gives up on its first keep-alive a second after the dial timeout of 2 s. A real one has had that reply.
+  const flags = [`--endpoints=${cluster.url(follower)}`, "--dial-timeout=30s"];
+  const etcdctl = new Child(program("etcdctl"), [...flags, "lease", "keep-alive", "7"]);
   // A real client runs already. So the time that etcdctl takes to start does not count against its lease.
   await eventually("etcdctl has connected", async () => {
     await cluster.post(other, "lease/keepalive", { ID: 7 });
