@@ -5,13 +5,16 @@ import { getOrMake, withDeadline, type CallOptions, type Clock } from "../runtim
 
 /** A suspect starts when the running tasks have ended, or have shown for this long that they are slow. */
 const DRAIN_MS = 10_000;
-/** After a turn, only other tasks may start, for as long as the turn took, or this long. So no queue starves. */
-const MAX_REST_MS = 1000;
+/**
+ * In the cooldown after a turn, no suspect starts, so that turns in a row starve no other queue. It lasts as long as
+ * the turn did, and at most this long.
+ */
+const MAX_COOLDOWN_MS = 1000;
 
 export class Isolation {
   static readonly #byClerk = new WeakMap<object, Isolation>();
   readonly #running = new Set<Promise<void>>();
-  #phase: "turn" | "rest" | "open" = "open";
+  #phase: "turn" | "cooldown" | "open" = "open";
   #listeners = new Set<() => void>();
 
   static of(clerk: object): Isolation {
@@ -19,7 +22,7 @@ export class Isolation {
   }
 
   admits(isSuspect: boolean): boolean {
-    return this.#phase === "open" || (this.#phase === "rest" && !isSuspect);
+    return this.#phase === "open" || (this.#phase === "cooldown" && !isSuspect);
   }
 
   /** Calls `listener` once, when more tasks are admitted. */
@@ -33,7 +36,9 @@ export class Isolation {
     return running.finally(() => this.#running.delete(running));
   }
 
-  /** A suspect must be admitted. Its turn lasts until `work` has settled, or until `signal` aborts before it. */
+  /**
+   * Call it only if `admits(true)` holds. The turn lasts until `work` has settled, or until `signal` aborts before it.
+   */
   async takeTurn(clock: Clock, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
     const startMs = clock.now();
     this.#phase = "turn";
@@ -43,12 +48,12 @@ export class Isolation {
       this.#running.clear();
       await work();
     } finally {
-      clock.setTimeout(() => this.#enter("open"), Math.min(clock.now() - startMs, MAX_REST_MS));
-      this.#enter("rest");
+      clock.setTimeout(() => this.#enter("open"), Math.min(clock.now() - startMs, MAX_COOLDOWN_MS));
+      this.#enter("cooldown");
     }
   }
 
-  #enter(phase: "rest" | "open"): void {
+  #enter(phase: "cooldown" | "open"): void {
     const listeners = this.#listeners;
     this.#phase = phase;
     this.#listeners = new Set();

@@ -125,14 +125,12 @@ async function retry({ kv, keys, runtime }: QueueContext, key: string, options?:
   }
 
   const changes = { ...FIRST_ATTEMPT, timeMs: timeOfDay(runtime) };
+  const readyKey = keyAfterMove(keys.lane("ready"), stateOf(keys.dead, key), changes);
   return await kv.transaction(async (tx) => {
     const letter = await tx.entry(key);
     if (letter === null) return false;
     tx.delete(key);
-    tx.put(
-      keyAfterMove(keys.lane("ready"), stateOf(keys.dead, key), changes),
-      partsOfLetter(String(letter.value)).json,
-    );
+    tx.put(readyKey, partsOfLetter(String(letter.value)).json);
     return true;
   }, options);
 }

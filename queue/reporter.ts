@@ -11,7 +11,7 @@ const FIRST_RETRY_MS = 100;
 const MAX_RETRY_MS = 2000;
 
 /** Whether an error only means that the Clerk was closed. A lease or a lock then gives that as its cause. */
-export function isClosed(error: unknown): boolean {
+function isClosed(error: unknown): boolean {
   return codeOf(error) === "CLOSED" || (codeOf(error) !== "" && isClosed((error as Error).cause));
 }
 
@@ -46,6 +46,8 @@ export class Reporter {
     }
     void this.#notify(error, task && { id: idOf(task), attempt: task.attempt });
   }
+
+  readonly reportUnlessClosed = (error: unknown): void => (isClosed(error) ? undefined : this.report(error));
 
   async #notify(error: unknown, task: { id: string; attempt: number } | undefined): Promise<void> {
     try {

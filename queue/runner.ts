@@ -1,7 +1,7 @@
 // Runs the tasks of one shift (shift.ts), and stores their outcomes. scheduler.ts decides when.
 
 import { codeOf, LeaseEndedError, type Comparison, type TxnOp, type TxnResult } from "../kvraft/internal.js";
-import { ignoreExpected, timeOfDay, withDeadline, type CallOptions } from "../runtime/index.js";
+import { timeOfDay, withDeadline, type CallOptions } from "../runtime/index.js";
 import { Attempt } from "./attempt.js";
 import { ALONE, CLOSING, readClaims, readTasks } from "./claims.js";
 import { untilAborted, type WorkerContext } from "./context.js";
@@ -70,10 +70,12 @@ export class Runner {
   }
 
   /** This write goes on after the shift has ended, because a `close` may have too short a timeout for it. */
-  async noteClosing(): Promise<void> {
-    const { kv, settings } = this.#context;
+  noteClosing(): Promise<unknown> {
+    const { kv, settings, reporter } = this.#context;
     const note: TxnOp = ["put", this.#claimsPrefix + CLOSING, "[]"];
-    await kv.compare([this.#isRegistered], [note], [], { timeoutMs: settings.ttlMs }).catch(ignoreExpected);
+    return kv
+      .compare([this.#isRegistered], [note], [], { timeoutMs: settings.ttlMs })
+      .catch(reporter.reportUnlessClosed);
   }
 
   #storeFailure(task: StoredTask, error: unknown): Promise<void> {

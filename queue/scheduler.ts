@@ -9,7 +9,7 @@ import { STALL_MS } from "./roster.js";
 import type { Runner } from "./runner.js";
 import { isSuspect, turnMsOf } from "./takeover.js";
 
-/** What a scheduler needs of its shift. */
+/** The scheduler's access to the worker's present lease and registration (shift.ts). */
 export interface ShiftControl {
   /** Aborts when the shift must start no further task. */
   readonly leaving: AbortSignal;
@@ -90,17 +90,16 @@ export class Scheduler {
 
   async #watchForStall(): Promise<void> {
     if (this.#isWatchingForStall) return;
-    const { leaving, setStalled } = this.#shift;
     this.#isWatchingForStall = true;
-    while (this.#waiting.size > 0 && !leaving.aborted) {
+    while (this.#waiting.size > 0 && !this.#shift.leaving.aborted) {
       const starts = this.#starts;
-      await this.#context.runtime.clock.sleep(STALL_MS, leaving).catch(() => {});
+      await this.#context.runtime.clock.sleep(STALL_MS, this.#shift.leaving).catch(() => {});
       if (this.#starts !== starts) continue;
 
       // All of them go back together, so that none overtakes another.
       const tasks = [...this.#waiting];
       this.#waiting.clear();
-      setStalled(true);
+      this.#shift.setStalled(true);
       await this.#runner.giveBack(tasks);
     }
     this.#isWatchingForStall = false;

@@ -44,7 +44,7 @@ export class Shift {
     const { closing } = this.#context;
     const lease = this.#lease;
     onAbort(lease.signal, () => this.end(lease.signal.reason));
-    let closingNote: Promise<void> | undefined;
+    let closingNote: Promise<unknown> | undefined;
     const removeListener = onAbort(closing, () => {
       closingNote = this.#runner.noteClosing();
       this.#leaving.abort();

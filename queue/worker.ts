@@ -5,7 +5,7 @@ import { errorBeforeStart, Internal, InvalidArgumentError, withDeadline, type Ca
 import { untilAborted, type QueueContext, type WorkerContext } from "./context.js";
 import type { Worker } from "./contract.js";
 import type { WorkSettings } from "./options.js";
-import { isClosed, Reporter } from "./reporter.js";
+import { Reporter } from "./reporter.js";
 import { Shift } from "./shift.js";
 
 export class QueueWorker implements Worker {
@@ -29,7 +29,7 @@ export class QueueWorker implements Worker {
     try {
       await reporter.retry(closing, () => this.#workOneShift());
     } catch (error) {
-      if (!closing.aborted && !isClosed(error)) reporter.report(error);
+      if (!closing.aborted) reporter.reportUnlessClosed(error);
     }
     runtime[Internal.processRef]?.unref();
     // A handler may still run although its lease has ended.

@@ -104,3 +104,12 @@ test("on a shared store, close keeps the process alive until its timeout", async
     })`;
   expect(await runAlone(code)).toEqual([0, "TIMEOUT"]);
 });
+
+test("on a shared store, close keeps the process alive for a handler that has outlived its lease", async () => {
+  const code = `const worker = queue.work(() => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+      worker.close().then(() => console.log("done"));
+      return new Promise((resolve) => setTimeout(resolve, 2000).unref());
+    }, { ttlMs: 2000, onError() {} })`;
+  expect(await runAlone(code)).toEqual([0, "done"]);
+});

@@ -317,6 +317,38 @@ describe("close", () => {
       }),
   );
 
+  test("its timeout is no loss for the task, even if the note that says so is slow to arrive", () =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      const compare = (conditions, writes, ...rest) =>
+        sleep(writes[0][1].endsWith("/.closing") ? 500 : 0).then(() => kv.compare(conditions, writes, ...rest));
+      const worker = openQueue({ ...kv, compare }, NAME).work(forever, QUIET);
+      await queue.add("long");
+      await sleep(1000);
+      spawn(forever);
+      await expect(worker.close({ timeoutMs: 0 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      await sleep(3000);
+      // The task has had one move and is in its second attempt, with no failure, loss or strike.
+      expect((await kv.list(`${NAME}/.tasks/`)).entries).toMatchObject([
+        { key: expect.stringContaining("/1.2.0.0.0/") },
+      ]);
+    }));
+
+  test("an idle worker that is cut off closes within its TTL, and reports that it could not say so", () =>
+    queueStory(async ({ cluster, sleep }) => {
+      const codes = [];
+      const program = cluster.spawn(async (clerk) => {
+        const worker = openQueue(clerk, NAME).work(() => {}, { onError: ({ code }) => codes.push(code) });
+        await sleep(2000);
+        const startMs = Date.now();
+        await worker.close();
+        return Date.now() - startMs;
+      });
+      await sleep(1900);
+      cluster.partition([program]);
+      expect(await program.result).toBeLessThan(10_100);
+      expect(codes).toEqual(["TIMEOUT"]);
+    }));
+
   test("it also waits for a handler that has outlived its lease", () =>
     queueStory(async ({ cluster, queue, sleep }) => {
       let hasEnded = false;
