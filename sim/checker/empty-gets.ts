@@ -1,8 +1,9 @@
-// Implements the linearizability checker's option `missingAsEmpty`: a get that returns "" has found its key either
-// absent or empty. The search needs one value for each read, so the steps are rewritten before it starts.
+// The linearizability checker's rule for clients whose get returns "" for a missing key, as the Clerk's does
+// (`missingAsEmpty`). Such a get has found its key either absent or empty. The search needs one value for each read, so
+// the steps are rewritten before it starts.
 //
-// If a history without revisions also writes "" to a key, `missingAsEmpty` may check the key's empty gets against its
-// values only, not against versions or the results of `cas` and `delete`.
+// If a history without revisions also writes "" to a key, the rule may check the key's empty gets against its values
+// only, not against versions or the results of `cas` and `delete`.
 
 import {
   APPEND,
@@ -22,6 +23,13 @@ export const EMPTY_GET_HINT =
   'If get returns "" for a missing key, as the Clerk\'s does, pass { missingAsEmpty: true }, or record null for a missing key.';
 
 export const isEmptyGet = ({ f, output }: Operation): boolean => f === "get" && output === "";
+
+/**
+ * Whether a history tells a missing key from an empty one. Only gets count, because the Clerk's `read` returns null.
+ */
+export function hasNullGet(operations: readonly Operation[]): boolean {
+  return operations.some(({ f, outcome, output }) => f === "get" && outcome === "ok" && output === null);
+}
 
 /**
  * Returns lists of steps that must each be linearizable. If nothing writes "" to the key, an empty get found it absent.

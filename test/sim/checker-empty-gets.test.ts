@@ -1,18 +1,22 @@
 import { expect, test } from "vitest";
 
-import { checkLinearizable, toJsonLines, type HistoryEvent } from "../../sim/internal.js";
+import { makeClerk, startKVServer } from "../../kvraft/index.js";
+import { Network, Server } from "../../labrpc/index.js";
+import { Persister } from "../../raft/index.js";
+import { checkLinearizable, HistoryRecorder, simulate, toJsonLines, type HistoryEvent } from "../../sim/internal.js";
 import { readEntries } from "../../tools/cli/history/entries.js";
 import { judge } from "../../tools/cli/history/judge.js";
+import { SEED } from "../harness/runner/depth.js";
 
 type Call = [f: HistoryEvent["f"], input?: HistoryEvent["value"], output?: HistoryEvent["value"], revision?: number];
 
 const inSequence = (...calls: Call[]): HistoryEvent[] =>
   calls.flatMap(([f, input, output, revision], i): HistoryEvent[] => [
     { process: 0, type: "invoke", f, key: "x", value: input, time: 2 * i },
-    { process: 0, type: "ok", f, key: "x", value: output ?? input, revision, time: 2 * i + 1 },
+    { process: 0, type: "ok", f, key: "x", value: output === undefined ? input : output, revision, time: 2 * i + 1 },
   ]);
 
-const get = (value: string, revision?: number): Call => ["get", undefined, value, revision];
+const get = (value: string | null, revision?: number): Call => ["get", undefined, value, revision];
 const put = (value: string, revision?: number): Call => ["put", value, undefined, revision];
 const append = (value: string): Call => ["append", value];
 const remove = (existed: boolean): Call => ["delete", undefined, existed];
@@ -24,12 +28,31 @@ test.each(
     "beside empty values": inSequence(put(""), get(""), remove(true), get(""), append(""), get("")),
     "with revisions": inSequence(get("", 0), put("", 1), get("", 1)),
   }),
-)("an empty get of a missing key %s needs missingAsEmpty, and the explanation says so", (_, history) => {
+)("an empty get of a missing key %s is right, unless missingAsEmpty is false", (_, history) => {
+  expect(checkLinearizable(history)).toMatchObject({ verdict: "linearizable", keys: 1 });
+  expect(checkLinearizable(history, { missingAsEmpty: false }).verdict).toBe("not-linearizable");
+});
+
+test.each(
+  Object.entries({
+    "an empty get of a missing key": inSequence(get(null), get("")),
+    "an empty value that returns after its delete": inSequence(get(null), put(""), remove(true), get("")),
+    "an empty get before the first revision": inSequence(get(null, 0), get("", 0), put("", 1)),
+  }),
+)("a history in which a get returns null fails for %s, and the explanation names the option", (_, history) => {
   expect(checkLinearizable(history)).toMatchObject({
     verdict: "not-linearizable",
     explanation: expect.stringContaining("pass { missingAsEmpty: true }, or record null"),
   });
-  expect(checkLinearizable(history, { missingAsEmpty: true })).toMatchObject({ verdict: "linearizable", keys: 1 });
+  expect(checkLinearizable(history, { missingAsEmpty: true }).verdict).toBe("linearizable");
+});
+
+test("a get of null never matches an empty value", () => {
+  expect(checkLinearizable(inSequence(put(""), get(null))).verdict).toBe("not-linearizable");
+});
+
+test('the Clerk\'s read returns null and its get "" for the same missing key', () => {
+  expect(checkLinearizable(inSequence(["read", undefined, null], get(""))).verdict).toBe("linearizable");
 });
 
 test.each(
@@ -40,8 +63,8 @@ test.each(
     "a lost put with revisions": inSequence(put("a", 1), get("", 1)),
   }),
 )("missingAsEmpty does not excuse %s, and is not suggested", (_, history) => {
-  expect(checkLinearizable(history, { missingAsEmpty: true }).verdict).toBe("not-linearizable");
-  expect(checkLinearizable(history).explanation).not.toContain("missingAsEmpty");
+  expect(checkLinearizable(history).verdict).toBe("not-linearizable");
+  expect(checkLinearizable(history, { missingAsEmpty: false }).explanation).not.toContain("missingAsEmpty");
 });
 
 test("missingAsEmpty does not excuse a stale empty get after a cas has seen the next value", () => {
@@ -54,8 +77,8 @@ test("missingAsEmpty does not excuse a stale empty get after a cas has seen the 
     { process: 1, type: "ok", f: "put", value: "a" },
   ];
   const history = events.map((event, time) => ({ ...event, key: "x", time }));
-  expect(checkLinearizable(history, { missingAsEmpty: true }).verdict).toBe("not-linearizable");
-  expect(checkLinearizable(history).explanation).not.toContain("missingAsEmpty");
+  expect(checkLinearizable(history).verdict).toBe("not-linearizable");
+  expect(checkLinearizable(history, { missingAsEmpty: false }).explanation).not.toContain("missingAsEmpty");
 });
 
 test("missingAsEmpty combines with an empty initial value", () => {
@@ -64,8 +87,28 @@ test("missingAsEmpty combines with an empty initial value", () => {
 });
 
 test.each(["kvraft", "jepsen"] as const)("kvraft check suggests and takes the flag for %s", async (format) => {
-  const file = await readEntries(Buffer.from(toJsonLines(inSequence(get(""), put("a"), get("a")))), () => {});
+  const file = await readEntries(Buffer.from(toJsonLines(inSequence(get(null), get(""), put("a")))), () => {});
   const options = { format, initial: "nil", ignoreNilReads: false, limits: () => ({}) };
   expect(judge(file, options).explanation).toContain("pass --missing-as-empty");
   expect(judge(file, { ...options, missingAsEmpty: true }).verdict).toBe("linearizable");
 });
+
+test("a harness may record the Clerk's gets as they are", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const network = new Network(runtime);
+    const servers = [network.makeEnd("S0 to S0", "S0")];
+    const kv = startKVServer({ servers, me: 0, persister: new Persister(), maxRaftState: -1, runtime });
+    network.addServer("S0", new Server(kv.raft.service, kv.service));
+    const clerk = makeClerk([network.makeEnd("c0 to S0", "S0")], { runtime });
+    const history = new HistoryRecorder(runtime.clock);
+
+    history.ok(history.invoke(0, "get", "x"), await clerk.get("x"));
+    history.ok(history.invoke(0, "read", "x"), await clerk.read("x"));
+    const appending = history.invoke(0, "append", "x", "a");
+    await clerk.append("x", "a");
+    history.ok(appending);
+    history.ok(history.invoke(0, "delete", "x"), await clerk.delete("x"));
+    history.ok(history.invoke(0, "get", "x"), await clerk.get("x"));
+
+    expect(checkLinearizable(history.events)).toMatchObject({ verdict: "linearizable", operations: 5 });
+  }));

@@ -233,7 +233,7 @@ describe("checker", () => {
       const count = { good: 0, bad: 0 };
       for (const seed of FIRST_SEEDS.flatMap((first) => seedsOf(histories, first))) {
         const history = randomHistory(new SeededRandom(seed));
-        const result = checkLinearizable(history);
+        const result = checkLinearizable(history, { missingAsEmpty: false });
         const isGood = bruteForce(history);
         const details = `seed ${seed}\n${history.map((event) => JSON.stringify(event)).join("\n")}\n${result.explanation}`;
         expect(result.verdict, details).toBe(isGood ? "linearizable" : "not-linearizable");

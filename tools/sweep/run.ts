@@ -343,6 +343,7 @@ class Run {
     // The search budget is large, because one history in a hundred thousand takes a minute to check.
     const { verdict, explanation } = checkLinearizable(load.history.events, {
       maxNodes: 1e8,
+      missingAsEmpty: false,
       othersDelete: this.#coordination !== null,
     });
     if (verdict === "not-linearizable") {

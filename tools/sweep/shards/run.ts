@@ -162,7 +162,7 @@ export class ShardedRun {
       }
     }
     for (const [shard, history] of this.#splitHistory(load.end()).entries()) {
-      const { verdict, explanation } = checkLinearizable(history, { maxNodes: 1e8 });
+      const { verdict, explanation } = checkLinearizable(history, { maxNodes: 1e8, missingAsEmpty: false });
       if (verdict !== "linearizable") {
         home.fail(verdict === "unknown" ? "undecided" : "linearizable", `shard ${shard}: ${explanation}`);
       }
