@@ -1,6 +1,6 @@
 // The service's access to the log on the leader: it proposes entries through `Rsm.submit` (rsm.ts), and turns their
 // outcomes into replies for handlers.ts. An entry whose outcome is unknown gives the reply "retry", never a failure,
-// because the next leader may still commit it. A read only passes through here, on its way to `Rsm.read`.
+// because the next leader may still commit it.
 //
 // Before a client's entry, the leader may have to propose a *settings entry*, which records the size limits of the
 // state, and the *log time*. The log time is a clock that all replicas read from the log, so that they agree on which
@@ -263,12 +263,7 @@ export class Proposer<C, R> {
     return this.#logTimeMs + now - this.#seenAtLocalMs;
   }
 
-  // ---- checks of leadership -----------------------------------------------------------------------------------------
-
-  /** Resolves to null after a read barrier, or to the reply that says why it failed. */
-  passBarrier(): Promise<Reply | null> {
-    return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.#log, error));
-  }
+  // ---- the check of leadership --------------------------------------------------------------------------------------
 
   /**
    * Returns the refusal if this server has failed, rebuilds its state or is not the leader, and otherwise null. It

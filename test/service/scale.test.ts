@@ -71,9 +71,9 @@ describe("a leader's queries", () => {
     isReady: () => true,
     isReadable: () => true,
     whenReadable: (reply) => reply(),
-    confirm: () => MICROTASK.then(() => null),
     authorize: (): Reply | null => null,
   });
+  const barrier = { pass: () => MICROTASK.then(() => null) };
   const batch = (count: number): string[] => new Array<string>(count).fill("list");
 
   test.each([
@@ -81,7 +81,10 @@ describe("a leader's queries", () => {
     [1000, 1],
   ])("are answered in slices: %i requests of %i", (requests, size) =>
     story(async (ticks) => {
-      const handler = new QueryHandler(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
+      const handler = new QueryHandler(
+        leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)),
+        barrier,
+      );
       const askAll = async (): Promise<void> => {
         for (let left = size; left > 0;) {
           left -= (
@@ -104,7 +107,7 @@ describe("a leader's queries", () => {
   test("let an urgent one overtake, and check the permissions of those that have waited", () =>
     story(async ({ runtime }) => {
       const leader = leaderOf(runtime, () => page);
-      const handler = new QueryHandler(leader);
+      const handler = new QueryHandler(leader, barrier);
       const replies = Array.from({ length: 20 }, () =>
         handler.handle({ kind: "read", calls: batch(100), isLongPoll: false, caller: undefined }),
       );
@@ -119,7 +122,10 @@ describe("a leader's queries", () => {
     story(async (ticks) => {
       let wake: (answer: number[]) => void = () => {};
       const woken = new Promise<number[]>((resolve) => (wake = resolve));
-      const handler = new QueryHandler(leaderOf(ticks.runtime, () => woken));
+      const handler = new QueryHandler(
+        leaderOf(ticks.runtime, () => woken),
+        barrier,
+      );
       const poll = () =>
         handler
           .handle({ kind: "read", calls: ["wait"], isLongPoll: true, caller: undefined })
@@ -133,7 +139,7 @@ describe("a leader's queries", () => {
 
   test("are refused beyond the caller's long poll budget", () =>
     story(async ({ runtime }) => {
-      const handler = new QueryHandler(leaderOf(runtime, never));
+      const handler = new QueryHandler(leaderOf(runtime, never), barrier);
       const reply = track(
         handler.handle({
           kind: "read",

@@ -75,12 +75,10 @@ describe("requests that reach the leader in one tick", () => {
   test("share a read barrier, which no later query joins", () =>
     forSeeds(1, async (runtime) => {
       const barriers: ((refusal: null) => void)[] = [];
-      const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
-      const leader = { id: 0, runtime: withTickEnd(runtime), isReady: () => true, confirm, authorize: () => null };
-      const queries = new QueryHandler<string, null>({
-        ...leader,
-        host: { answer: () => null, isHistorical: () => false },
-      });
+      const pass = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
+      const leader = { id: 0, runtime: withTickEnd(runtime), isReady: () => true, authorize: () => null };
+      const host = { answer: () => null, isHistorical: () => false };
+      const queries = new QueryHandler<string, null>({ ...leader, host }, { pass });
       const ask = () => track(queries.handle({ kind: "read", calls: ["x"], isLongPoll: false, caller: undefined }));
       const asked = [ask(), ask()];
       await runtime.clock.sleep(1);
@@ -128,10 +126,10 @@ test("historical reads wait for the end of the tick, and compute no more results
       isReady: () => true,
       isReadable: () => true,
       whenReadable: (reply) => reply(),
-      confirm: async () => null,
       authorize: () => null,
     };
-    const queries = new QueryHandler<number, unknown>({ ...leader, host: { answer: query, isHistorical: () => true } });
+    const host = { answer: query, isHistorical: () => true };
+    const queries = new QueryHandler<number, unknown>({ ...leader, host }, { pass: async () => null });
     for (const round of [0, 1]) {
       const reply = queries.handle({
         kind: "read",
