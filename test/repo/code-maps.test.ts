@@ -49,6 +49,21 @@ test.each([
   }
 });
 
+test("the README shows the labs' three uses right after the tests, and marks their folders as the core", () => {
+  const readme = readText("README.md");
+  const headings = readme.match(/(?<=^## ).*/gm);
+  expect(headings.slice(0, 5)).toEqual([
+    "Quick start",
+    "Test",
+    "Learn Raft",
+    "Write your own harness",
+    "Use it in Node",
+  ]);
+
+  const [, diagram] = /```text\n([^`]+)```/.exec(readme);
+  expect(readme.match(/(?<=^\| \*\*`)\w+\//gm).toSorted()).toEqual(diagram.match(/^\w+\//gm).toSorted());
+});
+
 describe("the tour", () => {
   const text = readText(TOUR);
 
@@ -57,7 +72,7 @@ describe("the tour", () => {
 
   test.each([
     ["an Append", way, ["kvraft/client/clerk.ts", "kvraft/store/writer.ts"]],
-    ["a Get", wayOfGet, ["service/server/queries.ts", "consensus/read-calls.ts"]],
+    ["a Get", wayOfGet, ["service/server/queries.ts", "service/server/read-barrier.ts", "consensus/read-calls.ts"]],
   ])("follows %s through files whose opening comments each name the next", (_, files, landmarks) => {
     expect(files).toEqual(expect.arrayContaining(landmarks));
     for (const [i, next] of files.slice(1).entries()) {
