@@ -1,14 +1,16 @@
-import { spawn } from "node:child_process";
+import { execFile, execSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text as readAll } from "node:stream/consumers";
+import { promisify } from "node:util";
 
 import { expect, test } from "vitest";
 
 import * as server from "../../../server/index.js";
 import { paxosSettings, resolvePaxosConfig } from "../../../server/mypaxos/config.js";
 import { bare, documented, readText, ROOT, tableOf, withTable } from "../../harness/documents.js";
+import { needs } from "../../harness/platform.js";
 import { freePorts, scratch } from "../../harness/process/nodes.js";
 import { BUILT_SERVER } from "../../harness/process/processes.js";
 
@@ -68,4 +70,25 @@ test("the example prints what the page shows", { tags: "slow" }, async () => {
   expect(await warnings).toBe("");
   expect(printed).toBe(block("text"));
   expect(code).toBe(0);
+});
+
+test("the snippets of a node and a client run after the page's command", { tags: "slow" }, async () => {
+  needs("shell");
+  const cwd = scratch();
+  const [port] = await freePorts(1);
+  const nodes = [{ id: 1, host: "127.0.0.1", port }];
+  writeFileSync(join(cwd, "conf1.json"), JSON.stringify({ nodes, myid: 1 }));
+  execSync(block("sh"), { cwd });
+  const program = [
+    `import { PaxosClient, PaxosNode } from ${JSON.stringify(BUILT_SERVER)};`,
+    `const nodes = ${JSON.stringify(nodes)};`,
+    "const [bytes, first, second] = [1, 2, 3].map((byte) => Uint8Array.of(byte));",
+    block("js"),
+    block("js", page.indexOf("## The client")),
+    "console.log(answer, ...answers);",
+    "await node.close();",
+  ];
+  writeFileSync(join(cwd, "app.mjs"), program.join("\n"));
+  const { stdout } = await promisify(execFile)(process.execPath, ["app.mjs"], { cwd });
+  expect(stdout).toBe("answer answer answer\n");
 });
