@@ -1,7 +1,17 @@
 // @module-tag slow
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -44,6 +54,11 @@ test("a project runs in another folder, from the copy of the package that it hol
   expect(execFileSync("git", ignored, { cwd: project, encoding: "utf8" })).toBe("kvraft-lab/\nnode_modules/\n");
   expect(existsSync(join(installed, "dist/tools/labs/index.d.ts"))).toBe(true);
   expect(["examples/minimal", "dist/examples"].filter((path) => existsSync(join(installed, path)))).toEqual([]);
+  const manual = readdirSync(join(installed, "docs"), { recursive: true, encoding: "utf8" })
+    .filter((page) => page.endsWith(".md"))
+    .map((page) => readFileSync(join(installed, "docs", page), "utf8"));
+  const named = manual.join("").match(/(?<=node_modules\/kvraft\/)examples\/[\w./-]*\w/g)!;
+  expect([...named, "examples/partition.ts"].filter((path) => !existsSync(join(installed, path)))).toEqual([]);
   const links = execFileSync(process.execPath, [join(ROOT, "test/package/smoke/links.mjs")], { cwd: project });
   expect(String(links)).toContain("links lead to a file");
 

@@ -15,7 +15,10 @@ import { createTar } from "nanotar";
 import { assert } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 
-/** The files and folders that a student needs: the program, the skeletons, the lessons and the manual. */
+/**
+ * The files and folders that a student needs: the program, the skeletons, the lessons, the manual, and the examples
+ * that the manual takes from the installed package.
+ */
 const PACKED = [
   "LICENSE",
   "README.md",
@@ -23,7 +26,12 @@ const PACKED = [
   "dist/bundle",
   "dist/tools/visualizer/page.html",
   "docs",
+  "examples/fakes",
   "examples/lessons",
+  "examples/partition.ts",
+  "examples/paxos-groups",
+  "examples/shop",
+  "examples/wallet",
   "tools/labs/project",
 ];
 
