@@ -3,6 +3,7 @@
 //
 //   node scripts/build.mjs                    compiles and bundles what the package ships, into dist/
 //   node scripts/build.mjs --package          the same from scratch, with type declarations and the notices file
+//   node scripts/build.mjs --only NAME ...    compiles into dist/ too, but writes only these of the bundles below
 //   node scripts/build.mjs build PATH ...     compiles these files or folders, and what they import, into build/
 import { execFileSync } from "node:child_process";
 import {
@@ -27,6 +28,11 @@ const PAGES = [
   { name: "visualizer", from: ["tools/visualizer/page"], to: "dist/tools/visualizer/page.html" },
   { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/monitoring/page.html" },
 ];
+/** The bundles of the library, called chunks. They are made from the compiled modules and the dashboard. */
+const CHUNKS = [
+  { name: "esm", to: "dist/bundle/esm/index.js" },
+  { name: "cjs", to: "dist/bundle/cjs/index.cjs" },
+];
 /**
  * This module is not compiled into dist/. The dashboard's bundle writes a module with the page inlined in its place.
  */
@@ -38,7 +44,8 @@ process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 let configs;
 const bundledModules = [];
 const isPackage = process.argv[2] === "--package";
-const [target = "dist", ...folders] = isPackage ? [] : process.argv.slice(2);
+const only = process.argv[2] === "--only" ? process.argv.slice(3) : null;
+const [target = "dist", ...folders] = isPackage || only ? [] : process.argv.slice(2);
 if (isPackage) {
   requireTools();
   rmSync("dist", { recursive: true, force: true });
@@ -55,18 +62,16 @@ const stale = modules.filter((path) => timeOf(path) !== timeOf(compiled(path)) |
 const scripts = readdirSync("scripts").filter((name) => !name.endsWith(".js"));
 const recipe = ["package.json", "package-lock.json", ...scripts.map((name) => `scripts/${name}`)];
 const stalePages = PAGES.filter(isStale);
-const areChunksStale = isStale({ from: [...shipped, "tools/dashboard"], to: "dist/bundle/cjs/index.cjs" });
+const chunkSources = target === "dist" ? withImports([...sources, ...filesIn("tools/dashboard")]) : [];
+const staleChunks = CHUNKS.filter(isStale);
 
-if (stale.length > 0 || stalePages.length > 0 || areChunksStale) {
+if (stale.length > 0 || stalePages.length > 0 || staleChunks.length > 0) {
   requireTools();
   // Logs to standard error, because standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
-  await Promise.all([compile(stale), ...stalePages.map(bundle)]);
-  // The bundles of the library, called chunks, are made from the compiled modules and pages, so they come last.
-  if (areChunksStale) {
-    await bundle({ name: "esm" });
-    await bundle({ name: "cjs" });
-  }
+  await compile(stale);
+  await Promise.all(stalePages.map(bundle));
+  for (const chunks of staleChunks) await bundle(chunks);
 }
 if (isPackage) {
   writeFileSync(NOTICES_FILE, noticesOf(bundledModules));
@@ -76,11 +81,13 @@ if (isPackage) {
   removeUnreachedDeclarations();
 }
 
-function isStale({ from, to }) {
-  if (target !== "dist") return false;
-  const parts = [...recipe, ...withImports(from.flatMap(filesIn))];
+function isStale({ name, from, to }) {
+  if (target !== "dist" || (only && !only.includes(name))) return false;
+  const parts = [...recipe, ...(from ? withImports(from.flatMap(filesIn)) : chunkSources)];
   const builtAt = timeOf(to);
-  return parts.some((path) => stale.includes(path) || timeOf(path) > builtAt);
+  // An earlier build with --only may have compiled a part, and left this bundle out.
+  const changedAt = (path) => Math.max(timeOf(path), timeOf(`${compiled(path)}.map`));
+  return parts.some((path) => stale.includes(path) || changedAt(path) > builtAt);
 }
 
 function removeUnreachedDeclarations() {
@@ -134,12 +141,16 @@ function writeMap(path, { version, names, mappings }) {
   return `//# sourceMappingURL=${basename(file)}\n`;
 }
 
-async function bundle({ name }) {
+async function bundle({ name, to }) {
   const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
   const { output, ...input } = (await (configs ??= loadConfig("scripts/rolldown.config.ts")))[name];
   const { output: files } = await (await rolldown(input)).generate(output);
   bundledModules.push(...files.flatMap(({ moduleIds = [] }) => moduleIds));
-  for (const { fileName, code, source } of files) replaceFile(join(output.dir, fileName), code ?? source);
+  // The time of `to` stands for the whole bundle, so an interrupted build must not have written it.
+  const isLast = ({ fileName }) => Number(fileName === basename(to));
+  for (const { fileName, code, source } of files.toSorted((a, b) => isLast(a) - isLast(b))) {
+    replaceFile(join(output.dir, fileName), code ?? source);
+  }
   if (!output.dir.startsWith("dist/bundle/")) return;
   const outdated = readdirSync(output.dir).filter((file) => !files.some(({ fileName }) => fileName === file));
   for (const file of outdated) rmSync(join(output.dir, file), { force: true });

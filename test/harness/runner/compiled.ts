@@ -14,9 +14,9 @@ export default function setup(): void {
 
 /** A lab runs without the setup, and needs a build only for the page of a failure. Any earlier build will do. */
 export function ensurePageIsBuilt(): void {
-  if (!existsSync(`${root}dist/tools/visualizer/page.html`)) build();
+  if (!existsSync(`${root}dist/tools/visualizer/page.html`)) build("--only", "visualizer");
 }
 
-function build(): void {
-  execFileSync(process.execPath, ["scripts/build.mjs"], { cwd: root, stdio: ["ignore", "ignore", "inherit"] });
+function build(...args: string[]): void {
+  execFileSync(process.execPath, ["scripts/build.mjs", ...args], { cwd: root, stdio: ["ignore", "ignore", "inherit"] });
 }
