@@ -2,7 +2,7 @@
 // driver calls `readEntries` before it applies such entries or sends them to a follower.
 
 import { InvariantError, type Clock } from "../runtime/index.js";
-import { DiskFullError, type Paging } from "../storage/index.js";
+import { DiskFullError, type Paging } from "../storage/contract.js";
 import { entryOf, isPaged, type Entry } from "./core/index.js";
 import type { EntryRun } from "./engine.js";
 

@@ -1,6 +1,6 @@
 // Checks and collects the snapshots that a service hands to its log.
 import { concatBytes, InvalidArgumentError, isBytes, isCount, SnapshotBlob } from "../runtime/index.js";
-import { extendChecksum } from "../storage/index.js";
+import { extendChecksum } from "../storage/contract.js";
 
 /** Checks that a snapshot covers only entries that applyCh has delivered. @throws InvalidArgumentError */
 export function checkSnapshotIndex(index: number, deliveredIndex: number): void {

@@ -7,4 +7,4 @@ import { suite3A } from "../tools/labs/suites/3a.js";
 import { withShippedRules } from "./harness/labs/shipped-tests.js";
 import { runSuite } from "./harness/runner/runner.js";
 
-runSuite(withShippedRules(suite3A), [PAXOS]);
+runSuite(withShippedRules(suite3A), PAXOS);

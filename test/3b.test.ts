@@ -1,7 +1,6 @@
 // The tests' bodies are in tools/labs/suites/3b.ts, because `kvraft lab` also runs them on a student's code.
 
-import { RAFT } from "../tools/labs/subjects.js";
 import { suite3B } from "../tools/labs/suites/3b.js";
 import { runLongSuite } from "./harness/runner/runner.js";
 
-runLongSuite(suite3B, [RAFT]);
+runLongSuite(suite3B);

@@ -7,11 +7,10 @@ import { KEYS } from "../tools/labs/shards/cluster-2025.js";
 import { checkConfig, checkServers } from "../tools/labs/shards/config-checks.js";
 import { SHARD_COUNT, shardOfKey } from "../tools/labs/shards/contract.js";
 import { groupNamed } from "../tools/labs/shards/groups.js";
-import { RAFT } from "../tools/labs/subjects.js";
 import { suite5A } from "../tools/labs/suites/5a.js";
 import { runLongSuite } from "./harness/runner/runner.js";
 
-runLongSuite(suite5A, [RAFT]);
+runLongSuite(suite5A);
 
 // The course's test of the given code. It is not in the suite, because it calls nothing that a student writes.
 test("configuration join and leave (5A)", () => {

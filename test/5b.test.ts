@@ -1,7 +1,6 @@
 // The tests' bodies are in tools/labs/suites/5b.ts, because `kvraft lab` also runs them on a student's code.
 
-import { RAFT } from "../tools/labs/subjects.js";
 import { suite5B } from "../tools/labs/suites/5b.js";
 import { runLongSuite } from "./harness/runner/runner.js";
 
-runLongSuite(suite5B, [RAFT]);
+runLongSuite(suite5B);

@@ -1,7 +1,6 @@
 // The tests' bodies are in tools/labs/suites/5c.ts, because `kvraft lab` also runs them on a student's code.
 
-import { RAFT } from "../tools/labs/subjects.js";
 import { suite5C } from "../tools/labs/suites/5c.js";
 import { runLongSuite } from "./harness/runner/runner.js";
 
-runLongSuite(suite5C, [RAFT]);
+runLongSuite(suite5C);

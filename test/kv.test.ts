@@ -1,7 +1,6 @@
 // The tests' bodies are in tools/labs/suites/kv.ts, because `kvraft lab` also runs them on a student's code.
 
-import { RAFT } from "../tools/labs/subjects.js";
 import { suiteKv } from "../tools/labs/suites/kv.js";
 import { runLongSuite } from "./harness/runner/runner.js";
 
-runLongSuite(suiteKv, [RAFT]);
+runLongSuite(suiteKv);

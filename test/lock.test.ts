@@ -2,9 +2,7 @@
 //
 // The tests' bodies are in tools/labs/suites/lock.ts, because `kvraft lab` also runs them on a student's code.
 
-import { RAFT } from "../tools/labs/subjects.js";
 import { suiteLock } from "../tools/labs/suites/lock.js";
 import { runSuite } from "./harness/runner/runner.js";
 
-// The store has a single server, so the engine makes no difference.
-runSuite(suiteLock, [RAFT]);
+runSuite(suiteLock);

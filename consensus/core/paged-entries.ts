@@ -3,7 +3,7 @@
 // its data back before it sends or applies it (../entry-reader.ts).
 
 import { InvariantError } from "../../runtime/index.js";
-import { PagedBytes, sizeOf, type Row } from "../../storage/index.js";
+import { PagedBytes, sizeOf, type Row } from "../../storage/contract.js";
 import { EntryType, type Entry, type ServerLog } from "./types.js";
 
 /** A command whose data is only on disk. */

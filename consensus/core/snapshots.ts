@@ -2,7 +2,7 @@
 // receiver reassembles them.
 
 import { bytesIn, SnapshotBlob } from "../../runtime/index.js";
-import { extendChecksum, type IncomingChunk } from "../../storage/index.js";
+import { extendChecksum, type IncomingChunk } from "../../storage/contract.js";
 import type { Slice } from "./types.js";
 
 /**

@@ -1,5 +1,5 @@
 import { assert, isBytes } from "../../runtime/index.js";
-import { PagedBytes, type Packed, type Row, type StoredSnapshot } from "../../storage/index.js";
+import { PagedBytes, type Packed, type Row, type StoredSnapshot } from "../../storage/contract.js";
 import { packMembers, unpackMembers } from "./member-list.js";
 import { PagedEntry } from "./paged-entries.js";
 import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js";

@@ -5,7 +5,7 @@
 // Members with a key like `[Internal.suspend]` are named by symbols, so that only this package's modules can use them.
 
 import { type Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
-import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
+import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/contract.js";
 import type { ReplicaConfig } from "./config.js";
 import type { ElectionReason } from "./election-reason.js";
 import type { Member, MemberList } from "./member-list.js";

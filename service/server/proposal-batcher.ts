@@ -5,7 +5,7 @@
 // several batches.
 
 import type { Runtime } from "../../runtime/index.js";
-import { sizeOf } from "../../storage/index.js";
+import { sizeOf } from "../../storage/contract.js";
 import { EntryKind, type Batch } from "../entries.js";
 import { Status, type Reply } from "../messages.js";
 import type { Proposer } from "./proposer.js";

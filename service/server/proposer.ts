@@ -14,7 +14,7 @@
 
 import { type Clock } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
-import { sizeOf } from "../../storage/index.js";
+import { sizeOf } from "../../storage/contract.js";
 import { firstResults } from "../results.js";
 import { BundleEntryAt, EntryKind, type Batch, type Entry } from "../entries.js";
 import { OverloadedError } from "../errors.js";

@@ -6,7 +6,7 @@
 // grow.
 
 import type { Clock } from "../../runtime/index.js";
-import { sizeOf } from "../../storage/index.js";
+import { sizeOf } from "../../storage/contract.js";
 import { OkReplyAt, OTHERS_WRITE, Status, type Reply } from "../messages.js";
 
 /** A session counts as writing for this long after its last write. */

@@ -23,18 +23,12 @@ function outputOf(nodeFlags: readonly string[], ...args: string[]): string {
   return stripVTControlCharacters(stdout + stderr);
 }
 
-test("in a terminal, labs begin with Raft's lines, end on the totals, and list no test again", () => {
+test("in a terminal, labs print only Raft's lines, end on the totals, and list no test again", () => {
   const output = outputOf(AS_TERMINAL, "-t", "2A/2B");
-  const headings = [...output.matchAll(/^(Raft|Paxos) +seconds/gm)].map(([, engine]) => engine);
-  expect(headings).toEqual(["Raft", "Raft", "Paxos", "Paxos"]);
-  const [before, ...sections] = output.split(/^(?=(?:Raft|Paxos) +seconds)/m);
-  expect(before).not.toContain("Test: ");
-  for (const section of sections) {
-    for (const title of section.match(/^Test: .*/gm)) {
-      expect(title.includes("Paxos"), title).toBe(section.startsWith("Paxos"));
-    }
-  }
-  expect(output).toMatch(/\(2B, Paxos\) \.\.\.\n {2}\.\.\. Passed --.*\n\n Test Files {2}2 passed \(2\)/);
+  expect(output.match(/^\w+(?= +seconds)/gm)).toEqual(["Raft", "Raft"]);
+  expect(output).not.toContain("Paxos");
+  expect(output.split(/^Raft +seconds/m)[0]).not.toContain("Test: ");
+  expect(output).toMatch(/\(2B\) \.\.\.\n {2}\.\.\. Passed --.*\n\n Test Files {2}2 passed \(2\)/);
   expect(output).not.toMatch(/✓.*\(2[AB]/);
   for (const { title } of suite2A.tests) expect(output.split(`Test: ${title} ...`)).toHaveLength(2);
 });
@@ -47,29 +41,27 @@ test("in a terminal, --reporter wins", () => {
 
 test("a pipe gets vitest's own report, and the course's lines in the order of the tests", () => {
   const output = outputOf([], "-t", "2A");
-  expect(output).toMatch(/^Raft +seconds.*^Paxos +seconds/ms);
+  expect(output).toMatch(/^Raft +seconds.*^Test: initial election.*^Test: multiple elections/ms);
   expect(output).toMatch(/^ ✓ test\/2a.test.ts \(\d+ tests\)/m);
 });
 
-test("in a pipe, Raft's lines come first although the file of Paxos ends first", () => {
-  const label = "3A";
+test("in a pipe, the earlier lab's lines come first although its file ends last", () => {
   const directory = scratch();
   const from = (path: string): string => `from ${JSON.stringify(join(ROOT, path))};`;
-  const fileOf = (engine: string, padding: string): string => `
-    import { ${engine} } ${from("tools/labs/subjects.js")}
+  const fileOf = (label: string, padding: string): string => `
     import { Suite } ${from("tools/labs/test.js")}
     import { runSuite } ${from("test/harness/runner/runner.js")}
     const suite = new Suite("${label}");
     suite.test("nothing (${label})", async () => {});
-    runSuite(suite, [${engine}]);${padding}`;
+    runSuite(suite);${padding}`;
   mkdirSync(join(directory, "test"));
-  writeFileSync(join(directory, "test/3a.test.ts"), fileOf("RAFT", ""));
+  writeFileSync(join(directory, "test/2a.test.ts"), fileOf("2A", ""));
   // vitest begins with the largest file.
-  writeFileSync(join(directory, "test/3a-paxos.test.ts"), fileOf("PAXOS", "\n".repeat(1000)));
+  writeFileSync(join(directory, "test/2b.test.ts"), fileOf("2B", "\n".repeat(1000)));
 
-  const output = outputOf([], "-t", label, "--dir", directory);
-  expect(output).toMatch(/✓.*3a-paxos\.test\.ts.*✓.*3a\.test\.ts/s);
-  expect([...output.matchAll(/^(Raft|Paxos) +seconds/gm)].map(([, engine]) => engine)).toEqual(["Raft", "Paxos"]);
+  const output = outputOf([], "-t", "2A/2B", "--dir", directory);
+  expect(output).toMatch(/✓.*2b\.test\.ts.*✓.*2a\.test\.ts/s);
+  expect(output.match(/(?<=^Test: nothing \()2[AB]/gm)).toEqual(["2A", "2B"]);
 });
 
 /** If the titles below had the label literally, `-t 2A` would load this file. */
@@ -100,7 +92,7 @@ test("in a terminal, failures and a user's own tests keep their output", () => {
   expect(output).toContain("Test: my lab test (2A) ...\n  ... Passed --");
   expect(output).toContain("× my broken lab test (2A)");
   expect(output).toMatch(/FAILED with seed \d+: my own error/);
-  expect(output).toContain("3 failed | 3 passed (6)");
+  expect(output).toContain("2 failed | 2 passed (4)");
 });
 
 /** Writes a lab whose first test has `body`, and whose many later tests fail too. Returns vitest's flags for it. */
@@ -136,7 +128,7 @@ test.each([
   const flags = failingLab('throw new LabError("two votes " + "and more\\n".repeat(500), "oneVote");');
   const output = shellOutputOf("LAB_SEED=7 npx vitest run -t 2A", flags, environment);
   const screen = lastScreenOf(output);
-  expect(screen).toMatch(/62 failed[^]*First failure: the first, .* \(2A\)\n {2}two votes and more/);
+  expect(screen).toMatch(/31 failed[^]*First failure: the first, .* \(2A\)\n {2}two votes and more/);
   expect(screen).toContain("Promise broken: A server votes for at most one candidate");
   expect(output).not.toContain("Serialized Error");
 
@@ -144,7 +136,7 @@ test.each([
   expect(command).toMatch(/ \\\n {4}-t "the first, [a-z ]+\\\(2A\\\)"$/);
   const replayed = shellOutputOf(command, flags, environment);
   expect(replayed).toContain("FAILED with seed 7: two votes");
-  expect(lastScreenOf(replayed)).toMatch(/1 failed \| 61 skipped[^]*Promise broken/);
+  expect(lastScreenOf(replayed)).toMatch(/1 failed \| 30 skipped[^]*Promise broken/);
 });
 
 test("a lab that fails with an exception ends on the exception's line", () => {

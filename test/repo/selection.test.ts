@@ -1,11 +1,12 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { ENGINES, titleFor } from "../../tools/labs/subjects.js";
+import { titleFor } from "../../tools/labs/subject.js";
+import { ENGINES } from "../../tools/labs/subjects.js";
 import { SUITES } from "../../tools/labs/suites/index.js";
 import { bare, readText, ROOT, tableOf } from "../harness/documents.js";
 import { hasLabel, titlePattern } from "../harness/runner/labels.js";
@@ -19,14 +20,16 @@ test("the table of docs/learn/labs.md has each lab suite once", () => {
 test("a lab's label selects its files alone, with their slow tests", { tags: "slow" }, () => {
   for (const label of Object.keys(SUITES)) {
     const { include, tagsFilter } = selectionOf(["run", "-t", label]);
-    expect(include).toContain(`test/${label.toLowerCase()}.test.ts`);
-    expect(include.length).toBeLessThanOrEqual(2);
+    expect(include).toEqual([`test/${label.toLowerCase()}.test.ts`]);
     expect(tagsFilter).toEqual([]);
   }
-  expect(selectionOf(["run", "--testNamePattern", "3A", "--reporter=verbose"]).include.toSorted()).toEqual([
-    "test/3a-paxos.test.ts",
-    "test/3a.test.ts",
-  ]);
+  expect(selectionOf(["run", "--testNamePattern", "3A", "--reporter=verbose"]).include).toEqual(["test/3a.test.ts"]);
+});
+
+test("npm run test:paxos names each file that runs the labs on Paxos", () => {
+  const files = readdirSync(join(ROOT, "test")).filter((name) => name.endsWith("-paxos.test.ts"));
+  const filters = files.toSorted().map((name) => `test/${name.replace(".test.ts", "")}`);
+  expect(JSON.parse(readText("package.json")).scripts["test:paxos"]).toBe(`vitest run ${filters.join(" ")}`);
 });
 
 test.each([["-t Paxos"], ["-t 2A|election"], ["test/2b -t 2A"], ["test/system"]])("%s searches all tests", (args) => {
@@ -79,12 +82,12 @@ test.each(["2A/2B", "2A|2B", "2a,2b"])("-t %s loads both labs", (pattern) => {
   expect(include).not.toContain("test/2c.test.ts");
 });
 
-test("a list of labels runs those labs, and prints one block for each lab and engine", { tags: "slow" }, () => {
+test("a list of labels runs those labs, and prints one block for each", { tags: "slow" }, () => {
   const args = [join(ROOT, "node_modules/vitest/vitest.mjs"), "run", "-t", "2A/2B", "--maxWorkers", "2"];
   const env = { ...process.env, LAB_SEEDS: undefined };
   const output = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8", env });
   const labels = [...output.matchAll(/^Test: .*\((2[AB](, Paxos)?)/gm)].map(([, label]) => label);
-  expect(labels.filter((label, i) => label !== labels[i - 1])).toEqual(["2A", "2B", "2A, Paxos", "2B, Paxos"]);
+  expect(labels.filter((label, i) => label !== labels[i - 1])).toEqual(["2A", "2B"]);
 });
 
 test("a lab does not wait for the build", () => {

@@ -6,7 +6,7 @@ import { forkRandom, type Clock, type Random, type Runtime } from "../../runtime
 import { Journal, type Watched } from "./journal/journal.js";
 import { LabError } from "./lab-error.js";
 import { SafetyMonitor } from "./safety.js";
-import { titleFor, type Subject } from "./subjects.js";
+import { titleFor, type Subject } from "./subject.js";
 
 export { LabError };
 

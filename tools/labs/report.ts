@@ -5,7 +5,7 @@ import { relative } from "node:path";
 
 import { seconds } from "../../runtime/index.js";
 import { type ObservedCall } from "../../labrpc/internal.js";
-import { describeData } from "../../sim/internal.js";
+import { describeData } from "../../sim/describe.js";
 import { ofType } from "./journal/facts.js";
 import { hintsOf } from "./reports/hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal/journal.js";

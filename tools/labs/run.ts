@@ -2,10 +2,11 @@
 // as the Go tester of MIT 6.824 does.
 
 import { realRuntime, type Runtime } from "../../runtime/index.js";
-import { simulate, type Pace } from "../../sim/internal.js";
+import type { Pace } from "../../sim/internal.js";
+import { simulate } from "../../sim/simulate.js";
 import { setRunTimeout } from "../timeout/index.js";
 import { type Figures, Lab, LabError, LIMIT_MS, UNCAUGHT_DELAY_MS } from "./lab.js";
-import type { Subject } from "./subjects.js";
+import type { Subject } from "./subject.js";
 import type { LabTest } from "./test.js";
 
 export interface RunOptions {

@@ -1,7 +1,7 @@
 // The lab tester's types for a test and for a suite, which holds the tests of one part of MIT 6.824's labs.
 
 import type { Lab } from "./lab.js";
-import type { Subject } from "./subjects.js";
+import type { LogSubject } from "./subject.js";
 
 /** One test of the labs: a scenario that runs in a simulation of its own. */
 export interface LabTest {
@@ -49,6 +49,6 @@ export class Suite {
 }
 
 /** Whether the test is one for this implementation. */
-export function concerns(test: LabTest, subject: Subject): boolean {
+export function concerns(test: LabTest, subject: LogSubject): boolean {
   return subject.isRaft || !test.isRaftOnly;
 }

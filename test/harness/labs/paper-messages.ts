@@ -1,37 +1,40 @@
 // Lets the rule tests talk to the shipped Raft. They use the field names of Figures 2 and 13, and raft/ sends tuples.
 //
-// The adapter only translates, with the shipped codec. It has no state and decides nothing. The server keeps its
-// default settings, so pre-vote, leader stickiness and check-quorum are on. Fields that the paper lacks, such as `seq`,
-// pass through like those that a student has added.
+// The adapter only translates, with the shipped codec. It has no state and decides nothing. Fields that the
+// paper lacks, such as `seq`, pass through like those that a student has added.
 
 import { type ClientEnd, makeService, type Service } from "../../../labrpc/internal.js";
 import { EntryType, makeEntry, type Reply, type Request, WIRE } from "../../../raft/core/messages.js";
 import { decode, encode } from "../../../runtime/index.js";
 import type { Entry, Fields, Rpc } from "../../../tools/labs/rules/messages.js";
 import { RPCS } from "../../../tools/labs/rules/names.js";
-import { RAFT, type Subject } from "../../../tools/labs/subjects.js";
+import { DEFAULT_RAFT } from "../../../tools/labs/shipped/log.js";
+import { PAPER_RAFT } from "../../../tools/labs/shipped/paper-raft.js";
+import type { Subject } from "../../../tools/labs/subject.js";
 import type { LabTest } from "../../../tools/labs/test.js";
-
-/** The shipped Raft, with named fields in its messages. */
-const RAFT_WITH_NAMED_FIELDS: Subject = {
-  ...RAFT,
-  paperNames: { candidateId: "candidate", leaderId: "leader", voteGranted: "granted" },
-  make(options) {
-    const raft = RAFT.make({ ...options, peers: options.peers.map(adaptPeer) });
-    return {
-      service: adaptService(raft.service),
-      applyCh: raft.applyCh,
-      start: (command) => raft.start(command),
-      getState: () => raft.getState(),
-      snapshot: (index, snapshot) => raft.snapshot(index, snapshot),
-      kill: () => raft.kill(),
-    };
-  },
-};
 
 /** Returns `subject`, behind the adapter if the test needs that. Other tests see and count the real bytes. */
 export function adaptedFor(test: LabTest, subject: Subject): Subject {
-  return subject === RAFT && test.isRule === true ? RAFT_WITH_NAMED_FIELDS : subject;
+  const isShippedRaft = [PAPER_RAFT, DEFAULT_RAFT].some(({ make }) => make === subject.make);
+  return isShippedRaft && test.isRule === true ? withNamedFields(subject) : subject;
+}
+
+function withNamedFields(subject: Subject): Subject {
+  return {
+    ...subject,
+    paperNames: { candidateId: "candidate", leaderId: "leader", voteGranted: "granted" },
+    make(options) {
+      const raft = subject.make({ ...options, peers: options.peers.map(adaptPeer) });
+      return {
+        service: adaptService(raft.service),
+        applyCh: raft.applyCh,
+        start: (command) => raft.start(command),
+        getState: () => raft.getState(),
+        snapshot: (index, snapshot) => raft.snapshot(index, snapshot),
+        kill: () => raft.kill(),
+      };
+    },
+  };
 }
 
 /** Translates the server's calls. Its Heartbeat method becomes the paper's empty AppendEntries. */

@@ -7,7 +7,7 @@ const SHIPPED_ONLY: Partial<Record<Part, readonly LabTest[]>> = { "2D": CHUNK_RU
 /**
  * Adds the rules that only the shipped code must follow, after the suite's own rules. They earn a student no points.
  */
-export function withShippedRules({ part, tests }: Suite): Pick<Suite, "tests"> {
+export function withShippedRules({ part, tests }: Suite): Pick<Suite, "part" | "tests"> {
   const afterRules = tests.findIndex(({ title, isWarmUp }) => !isWarmUp && !title.startsWith("rule: "));
-  return { tests: tests.toSpliced(afterRules, 0, ...(SHIPPED_ONLY[part] ?? [])) };
+  return { part, tests: tests.toSpliced(afterRules, 0, ...(SHIPPED_ONLY[part] ?? [])) };
 }

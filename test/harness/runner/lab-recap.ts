@@ -8,8 +8,8 @@ import type { Reporter, TestModule } from "vitest/node";
 
 declare module "vitest" {
   interface TaskMeta {
-    /** The first lab test that fails in a file sets this. `lines` name the broken rule and the replay command. */
-    labRecap?: { readonly isRaft: boolean; readonly lines: readonly string[] };
+    /** The first lab test that fails in a file sets this. The lines name the broken rule and the replay command. */
+    labRecap?: readonly string[];
   }
 }
 
@@ -25,7 +25,7 @@ export function labRecap(): Plugin {
   };
 }
 
-/** Prints the recap of the earliest lab that has failed, on Raft if possible. */
+/** Prints the recap of the earliest lab that has failed. */
 class RecapReporter implements Reporter {
   /** The recap of a test that has hung. */
   #ofHang: string | undefined;
@@ -40,12 +40,12 @@ class RecapReporter implements Reporter {
   }
 
   onTestRunEnd(modules: readonly TestModule[]): void {
-    const recaps = modules
+    const first = modules
       .toSorted((a, b) => a.moduleId.localeCompare(b.moduleId))
       .flatMap((module) => [...module.children.allTests("failed")])
-      .flatMap((test) => test.meta().labRecap ?? []);
-    const first = recaps.find(({ isRaft }) => isRaft) ?? recaps[0];
-    const text = first?.lines.join("\n") ?? this.#ofHang;
+      .map((test) => test.meta().labRecap)
+      .find((lines) => lines !== undefined);
+    const text = first?.join("\n") ?? this.#ofHang;
     this.#ofHang = undefined;
     if (text !== undefined) console.log(text.trimEnd());
   }

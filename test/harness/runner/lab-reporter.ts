@@ -22,8 +22,8 @@ declare module "vitest" {
   }
 
   interface TaskMeta {
-    /** A lab test sets this when it has passed. `lines` are those that it has left for the reporter to print. */
-    lab?: { readonly isRaft: boolean; readonly lines: readonly string[] };
+    /** A lab test sets this when it has passed, to the lines that it has left for the reporter to print. */
+    labLines?: readonly string[];
   }
 }
 
@@ -43,7 +43,7 @@ class LabReporter extends DefaultReporter {
   }
 
   protected override printTestCase(moduleState: TestModuleState, test: TestCase): void {
-    if (!process.stdout.isTTY || passedLabOf(test) === undefined) super.printTestCase(moduleState, test);
+    if (!process.stdout.isTTY || passedLinesOf(test) === undefined) super.printTestCase(moduleState, test);
   }
 
   override onTestRunEnd(
@@ -51,18 +51,16 @@ class LabReporter extends DefaultReporter {
     errors: readonly SerializedError[],
     reason: TestRunEndReason,
   ): void {
-    const passed = modules
+    const lines = modules
       .toSorted((a, b) => a.moduleId.localeCompare(b.moduleId))
       .flatMap((module) => [...module.children.allTests()])
-      .flatMap((test) => passedLabOf(test) ?? []);
-    // The course is about Raft, so its lines come first.
-    const ordered = [...passed.filter(({ isRaft }) => isRaft), ...passed.filter(({ isRaft }) => !isRaft)];
-    for (const line of ordered.flatMap(({ lines }) => lines)) this.log(line);
+      .flatMap((test) => passedLinesOf(test) ?? []);
+    for (const line of lines) this.log(line);
     super.onTestRunEnd(modules, errors, reason);
   }
 }
 
 /** A hook can still fail a lab test whose runs have passed. */
-function passedLabOf(test: TestCase): ReturnType<TestCase["meta"]>["lab"] {
-  return test.result().state === "passed" ? test.meta().lab : undefined;
+function passedLinesOf(test: TestCase): readonly string[] | undefined {
+  return test.result().state === "passed" ? test.meta().labLines : undefined;
 }

@@ -3,11 +3,10 @@ import { relative, resolve } from "node:path";
 import { RemoteError } from "../../../labrpc/index.js";
 import { type Lab, LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
 import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
-import { causeOf, recapOf, reportOf } from "../../../tools/labs/student/failure.js";
-import { titleFor, type Subject } from "../../../tools/labs/subjects.js";
+import { recapOf } from "../../../tools/labs/student/recap.js";
+import { titleFor, type Subject } from "../../../tools/labs/subject.js";
 import type { LabTest } from "../../../tools/labs/test.js";
 import { isDebugged } from "../../../tools/timeout/index.js";
-import { ensurePageIsBuilt } from "./compiled.js";
 import { replayCommand } from "./replay-command.js";
 import { withinRunLimit } from "./run-limit.js";
 import { parseLabSettings } from "./settings.js";
@@ -77,7 +76,9 @@ export async function runSeeds(
       explainedFiles.add(file);
       if (!recordsAtOnce) await Promise.allSettled([run(true)]);
       unwatch();
-      if (recorded?.journal) ensurePageIsBuilt();
+      // The report and its page need most of the project, so a run that passes does not load them.
+      const { causeOf, reportOf } = await import("../../../tools/labs/student/failure.js");
+      if (recorded?.journal) (await import("./compiled.js")).ensurePageIsBuilt();
       const failure = { title: name, seed, error, journal: recorded?.journal ?? null };
       print([...heading, ...reportOf(failure, replay, PAGE_FOLDER)]);
       onRecap?.(recapOf(name, [messageOf(error), ...causeOf(failure), ...placeOf(exceptionOf(error))], replay));

@@ -13,14 +13,14 @@ export function labelsOf(pattern: string): string[] {
   return labels.length === parts.length ? labels : [];
 }
 
-/** A word such as "lock" occurs in many titles, so it counts only in parentheses: "(lock)" or "(kv, Paxos)". */
+/** A word such as "lock" occurs in many titles, so it counts only in parentheses: "(lock)" or "(lock, mine)". */
 export function titlePattern(labels: readonly string[]): RegExp {
   return new RegExp(labels.map((label) => (/^\d/.test(label) ? label : `\\(${label}[,)]`)).join("|"));
 }
 
 /** Whether a test file is one of the labs, or has a title with one of their labels. */
 export function hasLabel(file: string, source: string, labels: readonly string[]): boolean {
-  if (labels.some((label) => file.replace("-paxos", "") === `test/${label.toLowerCase()}.test.ts`)) return true;
+  if (labels.some((label) => file === `test/${label.toLowerCase()}.test.ts`)) return true;
   // These test the `kvraft lab` command and the suites themselves. They are slow, and need a build.
   if (file.startsWith("test/tools/labs/")) return false;
   const pattern = titlePattern(labels);

@@ -17,7 +17,8 @@ import { type Clock, TimeoutError } from "../../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../../service/internal.js";
 import { simulate } from "../../../sim/index.js";
 import { ServiceCluster } from "../../../tools/labs/clusters/service-cluster.js";
-import { PAXOS, RAFT, type Subject } from "../../../tools/labs/subjects.js";
+import type { Subject } from "../../../tools/labs/subject.js";
+import { PAXOS, RAFT } from "../../../tools/labs/subjects.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { stamped } from "../../harness/stamped-store.js";
 

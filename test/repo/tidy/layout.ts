@@ -193,6 +193,10 @@ function mayBypassEntryPoint(importer: string, module: string, target: string): 
   if (target.startsWith("runtime/input/")) return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
+  // A lab loads only what it tests. The entry points would add the disk's code, the recorder and every store.
+  if (target === "storage/contract.ts") return true;
+  if (importer === "tools/labs" && module === "sim") return target !== "sim/index.ts";
+  if (importer === "tools/labs" && target === "tools/sweep/plan/random.ts") return true;
   // A simulated program gets the published names.
   if (importer === "testing/services") return module === "adapters" || target === "server/index.ts";
   // A fleet calls them through a port of its own.

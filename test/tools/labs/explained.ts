@@ -2,7 +2,7 @@ import { hintsOf } from "../../../tools/labs/reports/hints.js";
 import type { Lab } from "../../../tools/labs/lab.js";
 import { messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
-import type { Subject } from "../../../tools/labs/subjects.js";
+import type { Subject } from "../../../tools/labs/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import type { LabTest } from "../../../tools/labs/test.js";
 import { storedSeed } from "../../harness/runner/depth.js";

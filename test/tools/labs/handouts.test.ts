@@ -9,7 +9,7 @@ import { SHARD_COUNT_2023 } from "../../../tools/labs/shards/contract-2023.js";
 import { SHARD_COUNT } from "../../../tools/labs/shards/contract.js";
 import { GENEROUS_MS } from "../../../tools/labs/shards/waiting.js";
 import { NEEDS } from "../../../tools/labs/student/subject.js";
-import { LAB_SIZES } from "../../../tools/labs/subjects.js";
+import { LAB_SIZES } from "../../../tools/labs/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { bare, readText, tableOf } from "../../harness/documents.js";
 

@@ -90,7 +90,7 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
 };
 
 // Without a planted mistake, the solution passes every test.
-for (const suite of suites) runSuite(suite, [student], ["slow"]);
+for (const suite of suites) runSuite(suite, student, ["slow"]);
 
 test("every mistake that can be planted has a test that must catch it", () => {
   expect(Object.keys(CAUGHT).sort()).toEqual(literalsOfType("test/tools/labs/shard-solution/mistakes.ts", "Mistake"));

@@ -48,7 +48,7 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
   "a snapshot lacks the keys": ["snapshots, join", /^shard \d: get\(\d+\) returned "", expected/],
 };
 
-runSuite({ tests }, [student]);
+runSuite({ part: "4A", tests }, student);
 
 // Two mistakes fill the log with rejected requests, which takes long.
 planted.shortPauseMs = byDepth(10, 0);

@@ -4,7 +4,8 @@ import { compileFunction } from "node:vm";
 import { transformSync } from "rolldown/utils";
 
 import * as labs from "../../../tools/labs/index.js";
-import { LAB_SIZES, RAFT, type Subject } from "../../../tools/labs/subjects.js";
+import { LAB_SIZES, type Subject } from "../../../tools/labs/subject.js";
+import { RAFT } from "../../../tools/labs/subjects.js";
 
 /** Replaces a piece of the student's Raft, which must occur exactly once. */
 export type Edit = readonly [from: string, to: string];

@@ -1,6 +1,7 @@
 // The lab tester's linearizability check, which runs on the clients' recorded operations after a test.
 
-import { checkLinearizable, type HistoryEvent } from "../../../sim/internal.js";
+import { checkLinearizable } from "../../../sim/checker/index.js";
+import type { HistoryEvent } from "../../../sim/history.js";
 import { LabError } from "../lab.js";
 
 /** The operations on one key cannot be put in order. */

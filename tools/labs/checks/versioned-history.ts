@@ -7,7 +7,8 @@
 // and takes ErrMaybe as an unknown outcome.
 
 import { getOrMake } from "../../../runtime/index.js";
-import { describeData, HistoryRecorder } from "../../../sim/internal.js";
+import { describeData } from "../../../sim/describe.js";
+import { HistoryRecorder } from "../../../sim/history.js";
 import type { GetResult, PutResult, VersionedClerk } from "../contract-2025.js";
 import { type Lab, LabError } from "../lab.js";
 import { assertHistory } from "./linearizable.js";

@@ -3,7 +3,7 @@
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { decode, encode, type Clock } from "../../../runtime/index.js";
-import { describeData } from "../../../sim/internal.js";
+import { describeData } from "../../../sim/describe.js";
 import { namedReply, shownArgs } from "../reports/named-fields.js";
 
 /** What becomes of a call. */

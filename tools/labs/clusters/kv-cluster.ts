@@ -3,9 +3,9 @@
 
 import type { ClientEnd, Network } from "../../../labrpc/internal.js";
 import { forkRandom, type Random } from "../../../runtime/index.js";
-import { HistoryRecorder } from "../../../sim/internal.js";
+import { HistoryRecorder } from "../../../sim/history.js";
 import type { Persister } from "../../../storage/index.js";
-import { shuffled } from "../../sweep/index.js";
+import { shuffled } from "../../sweep/plan/random.js";
 import { ClerkLink } from "./clerk-link.js";
 import type { VersionedClerk } from "../contract-2025.js";
 import type { KVServer } from "../contract.js";
@@ -15,7 +15,7 @@ import { LabClerk } from "./lab-clerk.js";
 import { type Lab, LabError, type Meter } from "../lab.js";
 import { assertLinearizable } from "../checks/linearizable.js";
 import { ServiceCluster } from "./service-cluster.js";
-import type { Sizes, Subject } from "../subjects.js";
+import type { Sizes, Subject } from "../subject.js";
 import { type RecordedClerk, VersionedHistory } from "../checks/versioned-history.js";
 
 export interface KVClusterOptions {

@@ -7,8 +7,7 @@ import type { Journal } from "../journal/journal.js";
 
 /** A clerk whose operations are counted and written into the history of the run. */
 export class LabClerk {
-  /** The clerk itself, for operations that should be neither counted nor recorded. */
-  readonly clerk: Clerk;
+  readonly #clerk: Clerk;
   readonly #history: HistoryRecorder;
   /** The clerk's id in the history and the journal. */
   readonly #client: number;
@@ -22,7 +21,7 @@ export class LabClerk {
     onOperation: () => void,
     journal: Journal | null = null,
   ) {
-    this.clerk = clerk;
+    this.#clerk = clerk;
     this.#journal = journal;
     this.#history = history;
     this.#client = client;
@@ -30,15 +29,15 @@ export class LabClerk {
   }
 
   async get(key: string): Promise<string> {
-    return (await this.#record("get", key, undefined, () => this.clerk.get(key))) as string;
+    return (await this.#record("get", key, undefined, () => this.#clerk.get(key))) as string;
   }
 
   async put(key: string, value: string): Promise<void> {
-    await this.#record("put", key, value, () => this.clerk.put(key, value));
+    await this.#record("put", key, value, () => this.#clerk.put(key, value));
   }
 
   async append(key: string, value: string): Promise<void> {
-    await this.#record("append", key, value, () => this.clerk.append(key, value));
+    await this.#record("append", key, value, () => this.#clerk.append(key, value));
   }
 
   /** Makes a call, and records it in the history, for the linearizability check, and in the journal, for reports. */

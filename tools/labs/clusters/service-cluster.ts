@@ -1,7 +1,7 @@
 // The base of the lab tester's replicated clusters. It starts, crashes and partitions servers on a simulated network.
 
 import { Network, Server, type ClientEnd, type Service } from "../../../labrpc/internal.js";
-import { Persister } from "../../../storage/index.js";
+import { Persister } from "../../../storage/contract.js";
 import type { Runtime } from "../../../runtime/index.js";
 import type { Raft } from "../contract.js";
 

@@ -1,7 +1,8 @@
 // The events, called facts, that the lab tester records in a run's journal (journal.ts).
 
 import type { ApplyMsg } from "../../../consensus/index.js";
-import type { ObservedCall, RemoteError } from "../../../labrpc/internal.js";
+import { RemoteError, type ObservedCall } from "../../../labrpc/internal.js";
+import { decode } from "../../../runtime/index.js";
 
 /**
  * An event of a run that can be observed from outside the servers. A call is "sent", has "arrived", is "replied" to by
@@ -52,4 +53,9 @@ export function pathOf(call: ObservedCall): { from: number; to: number; isClient
 /** Returns the method without its service: "RequestVote" for "Raft.RequestVote". */
 export function nameOf(call: Pick<ObservedCall, "method">): string {
   return call.method.slice(call.method.lastIndexOf(".") + 1);
+}
+
+/** Returns the decoded reply, or the error if the handler failed. */
+export function replyOf(reply: Uint8Array | RemoteError): unknown {
+  return reply instanceof RemoteError ? { error: reply.message } : decode(reply);
 }

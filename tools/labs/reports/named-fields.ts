@@ -6,8 +6,7 @@ import type { ObservedCall, RemoteError } from "../../../labrpc/internal.js";
 import { WIRE, type Reply, type Request } from "../../../raft/internal.js";
 import { decode } from "../../../runtime/index.js";
 import { decodeResult, Method, NO_SESSION, Status } from "../../../service/internal.js";
-import { nameOf } from "../journal/facts.js";
-import { replyOf } from "./recording.js";
+import { nameOf, replyOf } from "../journal/facts.js";
 
 type Call = Pick<ObservedCall, "method" | "request">;
 

@@ -1,10 +1,11 @@
 // Converts the lab tester's journal (event log) of a failed run into a `RunRecord`, which the visualizer in
 // tools/visualizer shows as a web page.
 
-import { RemoteError, type ObservedCall } from "../../../labrpc/internal.js";
+import type { ObservedCall } from "../../../labrpc/internal.js";
 import { decode, getOrMake } from "../../../runtime/index.js";
 import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../../sim/internal.js";
 import { hintsOf } from "./hints.js";
+import { replyOf } from "../journal/facts.js";
 import { pathOf, type Fact, type Journal } from "../journal/journal.js";
 import { Roles } from "./roles.js";
 
@@ -21,11 +22,6 @@ function describeSides(sides: readonly number[]): string {
   for (const [server, side] of sides.entries()) getOrMake(groups, side, () => []).push(`S${server}`);
   if (groups.size === 1) return "all servers reach each other";
   return `network cut: ${[...groups.values()].map((group) => group.join(" ")).join(" | ")}`;
-}
-
-/** Returns the decoded reply, or the error if the handler failed. */
-export function replyOf(reply: Uint8Array | RemoteError): unknown {
-  return reply instanceof RemoteError ? { error: reply.message } : decode(reply);
 }
 
 export interface Ending {

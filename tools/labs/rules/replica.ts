@@ -4,7 +4,7 @@
 import type { ApplyMsg } from "../../../consensus/index.js";
 import { encodeRequest, Server, serve } from "../../../labrpc/internal.js";
 import { decode, encode, forkRandom } from "../../../runtime/index.js";
-import { Persister } from "../../../storage/index.js";
+import { Persister } from "../../../storage/contract.js";
 import type { Raft } from "../contract.js";
 import { type Lab, LabError } from "../lab.js";
 import { type Fields, indexOfSnapshot } from "./messages.js";

@@ -1,7 +1,7 @@
 // The steps and checks that many of the lab tester's rule tests (see rule.ts) share. A `Script` is one test case: a
 // server of the student's Raft, whose peers the test plays. A log is written as the terms of its entries.
 // `script.check` reports a violation of the rule under test, and `script.require` a failed setup.
-import { describeData } from "../../../sim/internal.js";
+import { describeData } from "../../../sim/describe.js";
 import { APPLY_MS } from "./calibrate.js";
 import {
   type AppendEntries,

@@ -3,7 +3,7 @@
 
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";
-import { describeData } from "../../../sim/internal.js";
+import { describeData } from "../../../sim/describe.js";
 import { nameOf } from "../journal/facts.js";
 import type { Fields, Request, Terms } from "./messages.js";
 

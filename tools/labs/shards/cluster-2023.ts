@@ -5,7 +5,7 @@
 // server, because it calls the configuration service and other groups.
 
 import type { ShardConfig } from "../../../shards/internal.js";
-import { HistoryRecorder } from "../../../sim/internal.js";
+import { HistoryRecorder } from "../../../sim/history.js";
 import type { Clerk, KVServer } from "../contract.js";
 import type { ServiceCluster } from "../clusters/service-cluster.js";
 import { LabClerk } from "../clusters/lab-clerk.js";

@@ -1,7 +1,7 @@
 // The lab tester's wrapper around the shard controller of the labs 5A to 5C, which moves shards between groups.
 
 import type { ShardConfig } from "../../../shards/internal.js";
-import { describeData } from "../../../sim/internal.js";
+import { describeData } from "../../../sim/describe.js";
 import { LabError } from "../lab.js";
 import { CONFIG_STORE, type Request, type ShardClient } from "./client.js";
 import type { ShardCtrler } from "./contract.js";

@@ -2,8 +2,8 @@
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
-import { describeData } from "../../../sim/internal.js";
-import { shuffled } from "../../sweep/index.js";
+import { describeData } from "../../../sim/describe.js";
+import { shuffled } from "../../sweep/plan/random.js";
 import type { ServiceCluster } from "../clusters/service-cluster.js";
 import type { KVServer } from "../contract.js";
 import type { Lab } from "../lab.js";

@@ -9,7 +9,7 @@ import { checkSizes } from "../checks/kv-checks.js";
 import { journalApplied } from "../clusters/journal-applied.js";
 import type { Lab } from "../lab.js";
 import { ServiceCluster } from "../clusters/service-cluster.js";
-import { LAB_SIZES, type Extras } from "../subjects.js";
+import { LAB_SIZES, type Extras } from "../subject.js";
 import { ShardClient } from "./client.js";
 import type { ShardGroupOptions } from "./contract.js";
 import { describeRequests } from "./controller.js";

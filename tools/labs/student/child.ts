@@ -8,7 +8,7 @@ import { keepGuard, simulate, type SimRuntime } from "../../../sim/internal.js";
 import { LabError, type Lab } from "../lab.js";
 import { explain, messageOf } from "../report.js";
 import { runTest, summary, type Outcome } from "../run.js";
-import type { Subject } from "../subjects.js";
+import type { Subject } from "../subject.js";
 import { SUITES } from "../suites/index.js";
 import type { LabTest } from "../test.js";
 import { link, placesOf } from "./evaluate.js";

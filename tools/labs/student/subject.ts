@@ -3,7 +3,7 @@
 
 import { errorWithCode } from "../../../runtime/index.js";
 import type { Part } from "../test.js";
-import { LAB_SIZES, type Solutions, type Subject } from "../subjects.js";
+import { LAB_SIZES, type Solutions, type Subject } from "../subject.js";
 
 /** The file lacks a function that the tests call. Code `NO_SUBJECT`. */
 class SubjectError extends errorWithCode("NO_SUBJECT") {

@@ -1,7 +1,8 @@
 // The parent's side of the lab tester's child process (child.ts). It collects the verdicts on a student's code, and
 // replaces the process if that code crashes it.
 
-import { recapOf, replayOf } from "./failure.js";
+import { replayOf } from "./failure.js";
+import { recapOf } from "./recap.js";
 import type { Job, Message, TestResult } from "./job.js";
 import { TestProcess } from "./process.js";
 

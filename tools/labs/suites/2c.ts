@@ -1,7 +1,7 @@
 // The lab tester's suite for MIT 6.824's lab 2C: Raft's persistence. `cluster.one(command, n, retry)` proposes a
 // command, and waits until n servers have applied it. `start1` and `crash1` restart and crash one server.
 
-import { chance } from "../../sweep/index.js";
+import { chance } from "../../sweep/plan/random.js";
 import type { Value } from "../checks/commit-record.js";
 import { twoCandidates } from "./directed-elections.js";
 import { figure8 } from "./figure8.js";

@@ -1,7 +1,7 @@
 // The lab tester's randomized tests of a key/value store, and its speed test, for the labs 3A, 3B and `kv`.
 
 import { forkRandom } from "../../../runtime/index.js";
-import { chance } from "../../sweep/index.js";
+import { chance } from "../../sweep/plan/random.js";
 import { checkSizes } from "../checks/kv-checks.js";
 import type { StoreCluster } from "../clusters/kv-cluster.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";

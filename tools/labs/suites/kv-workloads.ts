@@ -2,7 +2,7 @@
 // and 3B, and versioned puts in the lab `kv`.
 
 import { forkRandom } from "../../../runtime/index.js";
-import { chance } from "../../sweep/index.js";
+import { chance } from "../../sweep/plan/random.js";
 import { checkAppends, marker } from "../checks/kv-checks.js";
 import { KVCluster, type KVClusterOptions, type StoreCluster, VersionedCluster } from "../clusters/kv-cluster.js";
 import type { LabClerk } from "../clusters/lab-clerk.js";
@@ -106,8 +106,8 @@ export const APPENDS: Workload<LabClerk> = {
     return {
       cluster,
       write: (clerk, key, value) => clerk.put(key, value),
-      writeNext: ({ clerk }, i) => clerk.append("x", marker(0, i)),
-      checkWrites: async ({ clerk }, count) => checkAppends(0, await clerk.get("x"), count),
+      writeNext: (clerk, i) => clerk.append("x", marker(0, i)),
+      checkWrites: async (clerk, count) => checkAppends(0, await clerk.get("x"), count),
       async runClients(test, stopped) {
         const counts = await cluster.withClients(test.clients, (number, own) =>
           appender(lab, test, number, own, stopped),

@@ -1,6 +1,7 @@
 // Correct solutions of many shapes. The rule tests must pass each of them, or skip it if they cannot use its messages.
 import { makeService } from "../../../../tools/labs/index.js";
-import { RAFT, type Subject } from "../../../../tools/labs/subjects.js";
+import type { Subject } from "../../../../tools/labs/subject.js";
+import { RAFT } from "../../../../tools/labs/subjects.js";
 import { compile, CORRECT, type Edit, edited, renamed, SNAPSHOT_AT_START, studentOf } from "../student-variants.js";
 
 export const withEdits = (...edits: Edit[]): Subject => studentOf(compile(edited(edits)));

@@ -2,7 +2,7 @@ import { LabError } from "../../../../tools/labs/lab.js";
 import { messageOf } from "../../../../tools/labs/report.js";
 import { RULE_TESTS } from "../../../../tools/labs/rules/index.js";
 import { runTest } from "../../../../tools/labs/run.js";
-import type { Subject } from "../../../../tools/labs/subjects.js";
+import type { Subject } from "../../../../tools/labs/subject.js";
 import type { LabTest } from "../../../../tools/labs/test.js";
 import { SEED } from "../../../harness/runner/depth.js";
 
