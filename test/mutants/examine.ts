@@ -3,6 +3,7 @@ import { dirname, join } from "node:path";
 
 import { changedSources, transpile } from "./apply.js";
 import { inChild, type Answer } from "./child.js";
+import { COURSE_JOB } from "./course-checks.js";
 import type { Mutant } from "./mutant.js";
 import type { Job, Page } from "./job.js";
 
@@ -72,9 +73,10 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
 /** Returns a job for each check that the mutant names, the cheapest first. */
 function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Tools): Job[] {
   const { root, firstSeed } = tools;
-  const { engine = "raft", lab, scripts, plan, power, registers, scenario, steps } = mutant;
+  const { engine = "raft", lab, course, scripts, plan, power, registers, scenario, steps } = mutant;
   const jobs: Job[] = [];
   if (lab !== undefined) jobs.push({ kind: "lab", firstSeed, runs: 1, ...lab });
+  if (course) jobs.push(COURSE_JOB);
   if (scripts !== undefined) {
     const cache = join(tools.scratch, "module cache");
     const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);

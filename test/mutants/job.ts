@@ -18,6 +18,13 @@ export interface ScriptJob {
 /** Runs one test of a lab. */
 export type LabJob = { readonly kind: "lab"; readonly firstSeed: number; readonly runs: 1 } & LabCheck;
 
+/** Runs MIT's own tests of Raft, one seed at a time. */
+export interface CourseJob {
+  readonly kind: "course";
+  readonly firstSeed: number;
+  readonly runs: number;
+}
+
 /** Boots the storage repeatedly on a disk that loses power. */
 export type PowerJob = { readonly kind: "power"; readonly firstSeed: number } & Required<Power>;
 
@@ -54,7 +61,7 @@ export interface Page {
   readonly title: string;
 }
 
-export type Job = ScriptJob | LabJob | PowerJob | SweepJob | RegistersJob | PlanJob;
+export type Job = ScriptJob | LabJob | CourseJob | PowerJob | SweepJob | RegistersJob | PlanJob;
 
 /** The worker's messages to the runner: the number of each run (from 1) before it starts, and finally the result. */
 export type Told = { readonly run: number; readonly seed: number } | Verdict;

@@ -1,10 +1,10 @@
 import { explain, messageOf } from "../../tools/labs/report.js";
 import { runTest } from "../../tools/labs/run.js";
-import { RAFT } from "../../tools/labs/subjects.js";
 import { SUITES } from "../../tools/labs/suites/index.js";
 import type { LabTest } from "../../tools/labs/test.js";
 import { adaptedFor } from "../harness/labs/paper-messages.js";
 import { withShippedRules } from "../harness/labs/shipped-tests.js";
+import { loadSolution } from "../harness/labs/solutions.js";
 import type { LabJob, Tell, Verdict } from "./job.js";
 import type { LabCheck } from "./mutant.js";
 
@@ -19,9 +19,10 @@ export function labTestOf({ part, test }: Pick<LabCheck, "part" | "test">): LabT
 export async function runLabTest(job: LabJob, tell: Tell): Promise<Verdict> {
   const test = labTestOf(job);
   const seed = job.firstSeed;
+  const subject = adaptedFor(test, await loadSolution(job.part));
   tell({ run: 1, seed });
   try {
-    const { skipped } = await runTest(test, adaptedFor(test, RAFT), { seed, time: "virtual" });
+    const { skipped } = await runTest(test, subject, { seed, time: "virtual" });
     return { caught: skipped !== undefined, by: test.title, detail: skipped ?? "" };
   } catch (error) {
     return { caught: true, by: test.title, detail: [messageOf(error), ...explain(error, [], null)].join("\n") };

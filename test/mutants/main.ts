@@ -102,7 +102,9 @@ function isBugOnThisNode({ name, fromNode = "0" }: Mutant): boolean {
 }
 
 function withLabsOnly(all: readonly Mutant[]): readonly Mutant[] {
-  const found = all.flatMap(({ name, bug, edits, lab }) => (lab === undefined ? [] : { name, bug, edits, lab }));
+  const found = all.flatMap(({ name, bug, edits, lab, course }) =>
+    lab === undefined ? [] : { name, bug, edits, lab, course },
+  );
   return found.length > 0 ? found : quit("no lab checks these mutants; --labs --list shows those that a lab checks");
 }
 

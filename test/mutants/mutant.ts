@@ -26,6 +26,8 @@ export interface Mutant {
   readonly steps?: readonly StepKind[];
   /** A test of the labs must fail, and name the rule. The list in table.ts takes this from lab-checks.ts. */
   readonly lab?: LabCheck | undefined;
+  /** MIT's own tests must fail on most seeds. The list in table.ts takes this from course-checks.ts. */
+  readonly course?: boolean | undefined;
   /** Test files of which at least one must fail. */
   readonly scripts?: readonly string[];
   /** The sweep, with its oracles, must catch it within this many seeds. */

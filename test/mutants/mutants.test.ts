@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 import { changedSources, transpile } from "./apply.js";
+import { COURSE_CHECKS } from "./course-checks.js";
 import { planFile } from "./examine.js";
 import { LAB_CHECKS } from "./lab-checks.js";
 import { labTestOf } from "./lab.js";
@@ -37,6 +38,10 @@ describe("the list of mutants", () => {
       expect(mutants.find((mutant) => mutant.name === name)?.lab, name).toBe(check);
       expect(labTestOf(check).title).toContain(`(${check.part})`);
     }
+  });
+
+  test("has each mutant that MIT's tests must catch, and --labs runs it", () => {
+    for (const name of COURSE_CHECKS) expect(LAB_CHECKS.has(name), name).toBe(true);
   });
 
   test("names stored plans that exist", () => {

@@ -2,6 +2,7 @@ import type { CheckName, Finding, Report } from "./examine.js";
 
 const CHECKS: Readonly<Record<CheckName, string>> = {
   lab: "lab",
+  course: "MIT's tests",
   script: "script",
   power: "power loss",
   sweep: "sweep",
@@ -55,7 +56,7 @@ export function lineOf(report: Report): string {
   };
   return rowOf([
     mutant.name,
-    [cell("lab"), cell("script")].filter(Boolean).join("; "),
+    [cell("lab"), cell("course"), cell("script")].filter(Boolean).join("; "),
     cell("power"),
     cell("sweep") || cell("plan"),
     cell("blackBox"),

@@ -33,13 +33,14 @@ describe("a search from end to end", () => {
     );
     expect(voting.findings.map(({ check, caught }) => [check, caught])).toEqual([
       ["lab", true],
+      ["course", true],
       ["script", true],
       ["sweep", true],
       ["blackBox", true],
     ]);
     expect(voting.findings[0]?.detail).toContain("Rule broken (Figure 2, rules for candidates");
-    expect(voting.findings[1]?.by).toContain("election");
-    expect(voting.findings[2]).toMatchObject({ by: "a leader has durable votes of a majority" });
+    expect(voting.findings[2]?.by).toContain("election");
+    expect(voting.findings[3]).toMatchObject({ by: "a leader has durable votes of a majority" });
     const disk = await examine(named("renamed-before-synced"), tools);
     expect(disk.findings[0]).toMatchObject({ check: "power", caught: true, by: "CORRUPT_LOG" });
     expect([voting, disk].map(isSurvivor)).toEqual([false, false]);

@@ -30,6 +30,7 @@ import { shardMutants } from "./bugs/shards.js";
 import { snapshotMutants } from "./bugs/snapshots.js";
 import { stopSignMutants, reconcilerMutants } from "./bugs/stop-sign.js";
 import { storageFaultMutants } from "./bugs/storage-faults.js";
+import { COURSE_CHECKS } from "./course-checks.js";
 import { LAB_CHECKS } from "./lab-checks.js";
 import type { Mutant } from "./mutant.js";
 
@@ -70,4 +71,8 @@ const bugs: readonly Mutant[] = [
   ...loadSheddingMutants,
 ];
 
-export const mutants: readonly Mutant[] = bugs.map((mutant) => ({ ...mutant, lab: LAB_CHECKS.get(mutant.name) }));
+export const mutants: readonly Mutant[] = bugs.map((mutant) => ({
+  ...mutant,
+  lab: LAB_CHECKS.get(mutant.name),
+  course: COURSE_CHECKS.has(mutant.name),
+}));

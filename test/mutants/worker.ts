@@ -8,6 +8,10 @@ const tell: Tell = (told) => void process.send?.(told);
 async function search(job: Job): Promise<Told> {
   if (job.kind === "script") return (await import("./scripts.js")).findFailingTest(job, tell);
   if (job.kind === "lab") return (await import("./lab.js")).runLabTest(job, tell);
+  if (job.kind === "course") {
+    const { loadSolution } = await import("../harness/labs/solutions.js");
+    return (await import("./course.js")).runCourse(await loadSolution("2A"), job, tell);
+  }
   const { findPowerLoss, findRegisters, findSeed, replayPlan } = await import("./seeded.js");
   if (job.kind === "plan") return replayPlan(job, tell);
   if (job.kind === "power") return findPowerLoss(job, tell);
