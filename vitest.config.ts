@@ -4,9 +4,9 @@ import { fileURLToPath } from "node:url";
 
 import { defineConfig, type TestUserConfig } from "vitest/config";
 
+import { FileOrder } from "./test/harness/runner/file-order.js";
 import { labRecap } from "./test/harness/runner/lab-recap.js";
 import { reportersOf } from "./test/harness/runner/lab-reporter.js";
-import { ResetsLast } from "./test/harness/runner/resets-last.js";
 import { needsBuild, oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 import { TAGS } from "./test/harness/runner/tags.js";
@@ -17,12 +17,14 @@ const selection = selectionOf(process.argv.slice(2));
 
 /**
  * Simulated disks allocate so many buffers that V8 runs a full garbage collection about once a second. These flags
- * prevent that. They depend on V8's version, and worker threads refuse them.
+ * make collections rarer. They depend on V8's version, and worker threads refuse them.
  */
-const gcFlags =
-  process.versions.node.startsWith("26.") && !process.argv.some((arg) => /^(--pool=)?threads$/.test(arg))
-    ? ["--external-memory-accounted-in-global-limit", "--initial-old-space-size=1024"]
-    : [];
+const GC_FLAGS: Readonly<Record<number, string[]>> = {
+  20: ["--min-semi-space-size=32", "--max-semi-space-size=32", "--initial-old-space-size=1024"],
+  26: ["--external-memory-accounted-in-global-limit", "--initial-old-space-size=1024"],
+};
+const usesThreads = process.argv.some((arg) => /^(--pool=)?threads$/.test(arg));
+const gcFlags = usesThreads ? [] : (GC_FLAGS[Number.parseInt(process.versions.node)] ?? []);
 
 /** `vitest --mode NAME` selects one of these, and the default mode is "test". */
 const MODES: Readonly<Record<string, TestUserConfig>> = {
@@ -100,7 +102,7 @@ export default defineConfig(({ mode }) => {
       onConsoleLog: (log: string) => !log.startsWith("expected output: "),
       // Later runs reuse the transformed modules.
       experimental: { fsModuleCache: true },
-      sequence: { sequencer: ResetsLast },
+      sequence: { sequencer: FileOrder },
       ...MODES[mode],
     },
   };

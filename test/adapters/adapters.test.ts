@@ -207,7 +207,7 @@ describe("unstorage's options", () => {
     },
   );
 
-  test("name a cluster, to which the driver stays connected only while it is used or watches", () =>
+  test("name a cluster, to which the driver stays connected only while it is used or watches", { tags: "slow" }, () =>
     withNodes(async (cluster) => {
       await cluster.startAll();
       const { addresses: nodes, runtime, secret } = cluster;
@@ -225,7 +225,8 @@ describe("unstorage's options", () => {
       expect(listener.mock.calls).toEqual([["remove", "a"]]);
       await driver.dispose();
       expect(closing).toHaveBeenCalledTimes(2);
-    }));
+    }),
+  );
 });
 
 describe("the rate limit", () => {

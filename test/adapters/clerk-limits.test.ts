@@ -1,3 +1,4 @@
+// @module-tag slow
 // The adapters under the Clerk's own rules: its timeouts, its `close`, and a program's wrappers.
 
 import { EventEmitter } from "node:events";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // The Express adapters under overlapping requests for one key.
 
 import { EventEmitter } from "node:events";

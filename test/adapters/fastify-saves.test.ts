@@ -1,3 +1,4 @@
+// @module-tag slow
 // The session store's `compareAndSet`. The real plugin runs in test/package/adapters/fastify-session.test.mjs.
 
 import { EventEmitter } from "node:events";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // A destroyed session stays destroyed. The real libraries run in test/package/adapters/.
 
 import { EventEmitter } from "node:events";

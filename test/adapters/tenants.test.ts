@@ -1,3 +1,4 @@
+// @module-tag slow
 // A wrapper may choose the key from its caller, so the adapters must not answer one caller with another's read.
 
 import { AsyncLocalStorage } from "node:async_hooks";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Readers of many items must not copy them to V8's heap, which may be much smaller than the store.
 
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
@@ -35,22 +36,18 @@ function usedHeap(): number {
   return getHeapStatistics().used_heap_size;
 }
 
-test(
-  "ranges, sorts, old revisions and a snapshot together hold less heap than one copy of the values",
-  { tags: "slow" },
-  () => {
-    const count = 4000;
-    const store = fill(new KvStore(), count, (i) => `${i}`.padEnd(1000));
-    fill(store, count, (i) => `${-i}`.padEnd(1000));
-    const before = usedHeap();
-    const options = [{}, { at: count }, { order: SortOrder.descend }, { target: SortTarget.value }];
-    const responses = options.map((each) => read(store, range("k", "l", each)));
-    const { versions } = runToEnd(new FrozenKeys(store).revisions());
-    expect(usedHeap() - before).toBeLessThan(count * 500);
-    expect(responses.map(({ kvs }) => String([...kvs][2].value).trim())).toEqual(["-2", "2", "-3997", "-100"]);
-    expect([...versions()].length).toBe(2 * count);
-  },
-);
+test("ranges, sorts, old revisions and a snapshot together hold less heap than one copy of the values", () => {
+  const count = 4000;
+  const store = fill(new KvStore(), count, (i) => `${i}`.padEnd(1000));
+  fill(store, count, (i) => `${-i}`.padEnd(1000));
+  const before = usedHeap();
+  const options = [{}, { at: count }, { order: SortOrder.descend }, { target: SortTarget.value }];
+  const responses = options.map((each) => read(store, range("k", "l", each)));
+  const { versions } = runToEnd(new FrozenKeys(store).revisions());
+  expect(usedHeap() - before).toBeLessThan(count * 500);
+  expect(responses.map(({ kvs }) => String([...kvs][2].value).trim())).toEqual(["-2", "2", "-3997", "-100"]);
+  expect([...versions()].length).toBe(2 * count);
+});
 
 test.each([100, 1000])("a response of %i keys encodes the values that were overwritten in their pages", (count) => {
   const valueOf = (i: number): Value => [`é${i}`, new Uint8Array([255, i % 256]), ""][i % 3];
@@ -75,35 +72,26 @@ test("an old revision keeps the texts before their appends", () => {
   expect([...kvs].map(({ value }) => value)).toEqual(Array.from({ length: 300 }, (_, i) => `é${i}`));
 });
 
-test(
-  "a transaction of many small ranges copies a bounded number of items, and can be rolled back",
-  { tags: "slow" },
-  () => {
-    const store = fill(new KvStore(), 12_000, String);
-    const sizes: number[] = [];
-    store.hooks.listener = {
-      *onChanges({ undoRecords, size }) {
-        yield void sizes.push(undoRecords.size, size);
-      },
-      onReplaced: () => {},
-    };
-    const deletes = Array.from({ length: 24 }, (_, i) => [
-      OpKind.deleteRange,
-      "",
-      keyOf(500 * i),
-      keyOf(500 * i + 500),
-    ]);
-    const transact = (...more: unknown[]) =>
-      store.apply([OpKind.transaction, [], [...deletes, ...more], []] as WriteOp, {
-        rules: 4,
-        limits: { ...NO_LIMITS, stateBytes: 1 },
-      });
-    transact([OpKind.put, "refused", "v"]);
-    expect([store.size, store.query(keyOf(11_999))]).toEqual([12_000, ["11999", 1]]);
-    transact();
-    expect([store.size, sizes]).toEqual([0, [8500, 12_000]]);
-  },
-);
+test("a transaction of many small ranges copies a bounded number of items, and can be rolled back", () => {
+  const store = fill(new KvStore(), 12_000, String);
+  const sizes: number[] = [];
+  store.hooks.listener = {
+    *onChanges({ undoRecords, size }) {
+      yield void sizes.push(undoRecords.size, size);
+    },
+    onReplaced: () => {},
+  };
+  const deletes = Array.from({ length: 24 }, (_, i) => [OpKind.deleteRange, "", keyOf(500 * i), keyOf(500 * i + 500)]);
+  const transact = (...more: unknown[]) =>
+    store.apply([OpKind.transaction, [], [...deletes, ...more], []] as WriteOp, {
+      rules: 4,
+      limits: { ...NO_LIMITS, stateBytes: 1 },
+    });
+  transact([OpKind.put, "refused", "v"]);
+  expect([store.size, store.query(keyOf(11_999))]).toEqual([12_000, ["11999", 1]]);
+  transact();
+  expect([store.size, sizes]).toEqual([0, [8500, 12_000]]);
+});
 
 test.each([
   [4 << 20, 1000],

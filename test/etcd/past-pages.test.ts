@@ -1,3 +1,4 @@
+// @module-tag slow
 // Lists and gets at an earlier revision: their results, and their cost in units of work.
 
 import { describe, expect, test, vi } from "vitest";

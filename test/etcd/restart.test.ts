@@ -1,3 +1,4 @@
+// @module-tag slow
 // For how long a whole node holds gRPC clients after its start. test/etcd/wire/holding.test.ts shows how it holds them.
 
 import { describe, expect, test, vi } from "vitest";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // The timeout of a call that makes several requests says why the store did not answer, but only if it did not.
 
 import { expect, test } from "vitest";

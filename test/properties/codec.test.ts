@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
@@ -7,7 +9,7 @@ import { plainData } from "./plain-data.js";
 import { holds } from "./property.js";
 import { strangeBytes } from "./strange-bytes.js";
 
-test("any plain data survives a round trip", { tags: "slow" }, () => {
+test("any plain data survives a round trip", () => {
   holds(
     fc.property(plainData, (value) => {
       expect(decode(encode(value))).toStrictEqual(value);
@@ -49,7 +51,7 @@ function expectRefusedOrPlain(bytes: Uint8Array): void {
   expect(decode(knownBytes)).toStrictEqual(known);
 }
 
-test("a decoded value or error message depends on the bytes alone", { tags: "slow" }, () => {
+test("a decoded value or error message depends on the bytes alone", () => {
   const fillers = ["A", "B"].map((letter) => encode(letter.repeat(4000)));
   holds(
     fc.property(strangeBytes, (bytes) => {
@@ -63,30 +65,26 @@ test("a decoded value or error message depends on the bytes alone", { tags: "slo
   );
 });
 
-test(
-  "equal values have equal bytes, whatever was encoded in between, and again after a round trip",
-  { tags: "slow" },
-  () => {
-    holds(
-      fc.property(plainData, plainData, (value, other) => {
-        const bytes = encode(value).slice();
-        encode(other);
-        expect(encode(value)).toEqual(bytes);
-        expect(encode(decode(bytes))).toEqual(bytes);
-      }),
-      500,
-    );
-  },
-);
+test("equal values have equal bytes, whatever was encoded in between, and again after a round trip", () => {
+  holds(
+    fc.property(plainData, plainData, (value, other) => {
+      const bytes = encode(value).slice();
+      encode(other);
+      expect(encode(value)).toEqual(bytes);
+      expect(encode(decode(bytes))).toEqual(bytes);
+    }),
+    500,
+  );
+});
 
-test("arbitrary bytes decode to plain data or are rejected, and leave no state behind", { tags: "slow" }, () => {
+test("arbitrary bytes decode to plain data or are rejected, and leave no state behind", () => {
   holds(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => expectRefusedOrPlain(bytes)),
     3000,
   );
 });
 
-test("bytes with flipped bits decode to plain data or are rejected", { tags: "slow" }, () => {
+test("bytes with flipped bits decode to plain data or are rejected", () => {
   const damaged = plainData.chain((value) => {
     const bytes = encode(value).slice();
     return bitsOf(bytes.length, 4).map((bits) => flipped(bytes, bits));

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 
 import { openQueue } from "../../queue/index.js";

@@ -11,7 +11,7 @@ import { ascending, deadLettersOf, EMPTY, forever, NAME, queueStory, QUIET, rang
 /** A worker prefetches only if a few round trips take less than 50 ms. */
 const FAST = { conditions: { delayMs: [0.1, 0.5] } };
 
-describe("order and time", () => {
+describe("order and time", { tags: "slow" }, () => {
   test("tasks start in the order in which they are due, and none before", () =>
     queueStory(async ({ queue, spawn, sleep }) => {
       const startMs = Date.now();

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Walks the product's source for the commands, flags, options and pages that its messages name, and checks that they
 // exist.
 

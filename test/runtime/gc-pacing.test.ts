@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { appended, beforeAppend, fromStored, toStored, undecoded } from "../../kvraft/store/items/stored-value.js";

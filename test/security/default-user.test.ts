@@ -1,3 +1,4 @@
+// @module-tag slow
 // The user "default" begins with every right. These tests try the ways in which it could keep or regain them by
 // accident, and follow the advice of each refusal.
 
@@ -51,54 +52,50 @@ test(
   }),
 );
 
-describe(
-  "if a certificate alone admits a caller, the first user needs a choice of default's rights",
-  { tags: "slow" },
-  () => {
-    test.each([
-      ["kvraft user remove default", "REFUSED"],
-      ["kvraft user add default --read PREFIXES --write PREFIXES", "NOT_PERMITTED"],
-      ["kvraft user add default --all", "5000"],
-    ])("%s", async (choice, outcome) => {
-      const { nodes, run, as } = await startWithTls();
-      const addUser = () => run("kvraft user add web --read app/");
-      expect(await addUser()).toMatchObject({ code: 2, err: expect.stringContaining(`"${choice}`) });
-      expect(await as("1").users.list()).toHaveLength(1);
+describe("if a certificate alone admits a caller, the first user needs a choice of default's rights", () => {
+  test.each([
+    ["kvraft user remove default", "REFUSED"],
+    ["kvraft user add default --read PREFIXES --write PREFIXES", "NOT_PERMITTED"],
+    ["kvraft user add default --all", "5000"],
+  ])("%s", async (choice, outcome) => {
+    const { nodes, run, as } = await startWithTls();
+    const addUser = () => run("kvraft user add web --read app/");
+    expect(await addUser()).toMatchObject({ code: 2, err: expect.stringContaining(`"${choice}`) });
+    expect(await as("1").users.list()).toHaveLength(1);
 
-      expect(await run(choice.replaceAll("PREFIXES", "public/"))).toMatchObject({ code: 0 });
-      await nodes.node(1).snapshot("users");
-      await nodes.stop(1);
-      await nodes.start(1);
-      expect(await addUser()).toMatchObject({ code: 0 });
-      expect(
-        await as("wbe")
-          .clerk.get("payroll")
-          .catch(({ code }) => code),
-      ).toBe(outcome);
-    });
+    expect(await run(choice.replaceAll("PREFIXES", "public/"))).toMatchObject({ code: 0 });
+    await nodes.node(1).snapshot("users");
+    await nodes.stop(1);
+    await nodes.start(1);
+    expect(await addUser()).toMatchObject({ code: 0 });
+    expect(
+      await as("wbe")
+        .clerk.get("payroll")
+        .catch(({ code }) => code),
+    ).toBe(outcome);
+  });
 
-    test("also if only the etcd port of one node admits it", async () => {
-      const cluster = await EtcdNodes.prepare(2, { secret: SECRET });
-      await Promise.all([cluster.start(1), cluster.start(2, { etcdTls: authority.issue("kv2") })]);
-      const { users } = clientOf(cluster.nodes, { secret: SECRET.peer });
-      await expect(users.set("web", { read: ["app/"] })).rejects.toThrow("first choose its rights");
-      await users.set("default", { read: [""], write: [""] });
-      await users.set("web", { read: ["app/"] });
-      expect(await users.list()).toMatchObject([{ name: "default", read: [""], write: [""] }, { name: "web" }]);
-    });
+  test("also if only the etcd port of one node admits it", async () => {
+    const cluster = await EtcdNodes.prepare(2, { secret: SECRET });
+    await Promise.all([cluster.start(1), cluster.start(2, { etcdTls: authority.issue("kv2") })]);
+    const { users } = clientOf(cluster.nodes, { secret: SECRET.peer });
+    await expect(users.set("web", { read: ["app/"] })).rejects.toThrow("first choose its rights");
+    await users.set("default", { read: [""], write: [""] });
+    await users.set("web", { read: ["app/"] });
+    expect(await users.list()).toMatchObject([{ name: "default", read: [""], write: [""] }, { name: "web" }]);
+  });
 
-    test("but not if the etcd port has no authority, and so takes only passwords", async () => {
-      const { cert, key } = authority.issue("kv1");
-      const cluster = await EtcdNodes.start(1, { secret: SECRET, etcdTls: { cert, key }, etcdAllowPassword: true });
-      expect(await clientOf(cluster.nodes, { secret: SECRET.peer }).users.set("web")).toMatch(/^web:/);
-    });
+  test("but not if the etcd port has no authority, and so takes only passwords", async () => {
+    const { cert, key } = authority.issue("kv1");
+    const cluster = await EtcdNodes.start(1, { secret: SECRET, etcdTls: { cert, key }, etcdAllowPassword: true });
+    expect(await clientOf(cluster.nodes, { secret: SECRET.peer }).users.set("web")).toMatch(/^web:/);
+  });
 
-    test("but not if the caller needs a secret too", async () => {
-      const nodes = await TestNodes.start(1, { tls, secret: SECRET });
-      expect(await clientOf(nodes, { tls, secret: SECRET.peer }).users.set("web")).toMatch(/^web:/);
-    });
-  },
-);
+  test("but not if the caller needs a secret too", async () => {
+    const nodes = await TestNodes.start(1, { tls, secret: SECRET });
+    expect(await clientOf(nodes, { tls, secret: SECRET.peer }).users.set("web")).toMatch(/^web:/);
+  });
+});
 
 describe("a removal that succeeds holds in the whole store", () => {
   test(
@@ -139,7 +136,7 @@ describe("a removal that succeeds holds in the whole store", () => {
   );
 });
 
-describe("a salvage does not reopen default", { tags: "slow" }, () => {
+describe("a salvage does not reopen default", () => {
   function flipLast(node: string, group: string, text: string): void {
     const log = join(
       node,

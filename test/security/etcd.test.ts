@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { type MethodName, METHODS } from "../../etcd/wire/methods.js";
@@ -24,7 +26,7 @@ import {
 
 const FAILED = { status: 3, message: "etcdserver: authentication failed, invalid user ID or password" };
 
-test("an etcd port without authentication listens on loopback only", { tags: "slow" }, async () => {
+test("an etcd port without authentication listens on loopback only", async () => {
   const cluster = await EtcdNodes.prepare(1);
   await expect(cluster.start(1, { etcdHost: "0.0.0.0" })).rejects.toMatchObject({ code: "UNSAFE_BIND" });
   await cluster.start(1);
@@ -137,7 +139,7 @@ describe("by default, the etcd port accepts the same certificates as the native 
     await expect(web.call("range", { key: "b" })).rejects.toMatchObject(DENIED);
   });
 
-  test("without a secret, a certificate is enough", { tags: "slow" }, async () => {
+  test("without a secret, a certificate is enough", async () => {
     const { owner, as } = await start();
     await as(tlsOf("other")).call("put", { key: "b" });
     await owner.users.remove("default");
@@ -154,7 +156,7 @@ describe("by default, the etcd port accepts the same certificates as the native 
   });
 });
 
-test("the etcd port serves no call without authentication", { tags: "slow" }, async () => {
+test("the etcd port serves no call without authentication", async () => {
   const { cluster, root } = await scene();
   for (const protocol of PROTOCOLS) {
     const client = closed(new EtcdClient({ port: cluster.port(1), protocol }));
@@ -172,7 +174,7 @@ test("the etcd port serves no call without authentication", { tags: "slow" }, as
   }
 });
 
-describe("permissions hold for every call of etcd's API", { tags: "slow" }, () => {
+describe("permissions hold for every call of etcd's API", () => {
   test("a user may compact if it may write the key in which Kubernetes records that", async () => {
     const { owner, web } = await scene();
     const { header } = await web.call("put", { key: "a/1", value: "x" });
@@ -246,7 +248,7 @@ describe("permissions hold for every call of etcd's API", { tags: "slow" }, () =
   });
 });
 
-test("an etcd token works on every node and after a restart, until its user is removed", { tags: "slow" }, async () => {
+test("an etcd token works on every node and after a restart, until its user is removed", async () => {
   const { cluster, owner, client, web } = await scene("grpc", {}, 3);
   const statusOn = (id: number): Promise<unknown> =>
     client(id, web.token)

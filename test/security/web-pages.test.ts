@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { connect } from "node:net";
 import { networkInterfaces } from "node:os";
 import { text } from "node:stream/consumers";

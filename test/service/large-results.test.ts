@@ -1,3 +1,4 @@
+// @module-tag slow
 // Small commands with large results: no entry holds more than a few replies of them, and every caller still gets its
 // own.
 import { expect, test } from "vitest";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // A request of commands grows beyond 64 KiB only on a link that has just carried a large one quickly.
 
 import { expect, test } from "vitest";
@@ -142,13 +143,12 @@ test("a large request respects maxBytes, and carries no large value beside other
   });
 });
 
-test("the results of a large request arrive whole, although they exceed one reply", { tags: "slow" }, () =>
+test("the results of a large request arrive whole, although they exceed one reply", () =>
   overLink(GIGABIT, {}, async ({ client, burst }) => {
     await burst(256);
     const results = await Promise.all(Array.from({ length: 250 }, () => client.submit([VALUE, 40 * KIB])));
     expect(results.map(({ length }) => length)).toEqual(Array(250).fill(40 * KIB));
-  }),
-);
+  }));
 
 test("a request stops growing at the number of values that every release decodes", () =>
   overLink(GIGABIT, {}, async ({ link, client, burst }) => {

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { Clerks } from "../../kvraft/internal.js";

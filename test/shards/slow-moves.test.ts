@@ -1,3 +1,4 @@
+// @module-tag slow
 // A move ends whenever its parts keep arriving. The groups here have one server and rare heartbeats, so that minutes of
 // virtual time cost little.
 

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Simulated code reaches neither the files and sockets of the real world, nor the test's process.
 import { execFile, execFileSync } from "node:child_process";
 import { createSocket } from "node:dgram";

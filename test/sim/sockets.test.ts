@@ -57,17 +57,21 @@ test("what is written before the connection is established arrives without a fur
     expect(events).toEqual(["early", "end"]);
   }));
 
-test("the ports of dialling sockets stay valid after many connections, and skip a port that listens", () =>
-  simulate({ seed: SEED }, async (runtime) => {
-    const network = new LinkNetwork(runtime);
-    const sockets = socketsOf(network.host("alone"));
-    const address = { host: "alone", port: 50_051 };
-    const ports = new Set<number>();
-    const listener = sockets.makeListener();
-    listener.on("connection", (socket) => void ports.add(socket.remotePort));
-    listener.listen(address, () => {});
+test(
+  "the ports of dialling sockets stay valid after many connections, and skip a port that listens",
+  { tags: "slow" },
+  () =>
+    simulate({ seed: SEED }, async (runtime) => {
+      const network = new LinkNetwork(runtime);
+      const sockets = socketsOf(network.host("alone"));
+      const address = { host: "alone", port: 50_051 };
+      const ports = new Set<number>();
+      const listener = sockets.makeListener();
+      listener.on("connection", (socket) => void ports.add(socket.remotePort));
+      listener.listen(address, () => {});
 
-    for (let i = 0; i < 17_000; i++) sockets.connect(address).end();
-    await runtime.clock.sleep(1000);
-    expect([Math.min(...ports), Math.max(...ports), ports.has(address.port)]).toEqual([49_152, 65_535, false]);
-  }));
+      for (let i = 0; i < 17_000; i++) sockets.connect(address).end();
+      await runtime.clock.sleep(1000);
+      expect([Math.min(...ports), Math.max(...ports), ports.has(address.port)]).toEqual([49_152, 65_535, false]);
+    }),
+);

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Both sides of the question about a lock, step by step in virtual time. test/system/other-kernel.test.ts runs them as
 // processes.
 

@@ -24,22 +24,25 @@ async function filled(runtime: Runtime, snapshotBytes: number, sizes: number[], 
   return { disk, storage, data, write, pathOf };
 }
 
-test.each(["snapshot", "wal"])("a scrub finds each flipped bit of a %s that would change the next start", (kind) =>
-  simulate({ seed: SEED }, async (runtime) => {
-    let found = 0;
-    for (let position = 0, size = 1; position < size; position++) {
-      const { disk, storage, pathOf } = await filled(runtime, 20, [5, 9]);
-      size = kind === "wal" ? storage.stats().logBytes : (await disk.mount().read(pathOf(kind))).length;
-      disk.flipBit(pathOf(kind), position, position % 8);
-      await storage.scrub(noPause);
-      await storage.close();
-      const again = await openStorage({ dir: "/d", disk: disk.mount(), runtime }).catch(() => null);
-      const isHarmless = again?.load().entries.length === 2;
-      expect(storage.stats().damagedFiles, `byte ${position}`).toBe(isHarmless ? 0 : 1);
-      found += storage.stats().damagedFiles;
-    }
-    expect(found).toBeGreaterThan(60);
-  }),
+test.each(["snapshot", "wal"])(
+  "a scrub finds each flipped bit of a %s that would change the next start",
+  { tags: "slow" },
+  (kind) =>
+    simulate({ seed: SEED }, async (runtime) => {
+      let found = 0;
+      for (let position = 0, size = 1; position < size; position++) {
+        const { disk, storage, pathOf } = await filled(runtime, 20, [5, 9]);
+        size = kind === "wal" ? storage.stats().logBytes : (await disk.mount().read(pathOf(kind))).length;
+        disk.flipBit(pathOf(kind), position, position % 8);
+        await storage.scrub(noPause);
+        await storage.close();
+        const again = await openStorage({ dir: "/d", disk: disk.mount(), runtime }).catch(() => null);
+        const isHarmless = again?.load().entries.length === 2;
+        expect(storage.stats().damagedFiles, `byte ${position}`).toBe(isHarmless ? 0 : 1);
+        found += storage.stats().damagedFiles;
+      }
+      expect(found).toBeGreaterThan(60);
+    }),
 );
 
 test("a snapshot that ends within its trailer's length field is reported as damaged", () =>

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Each rule of an old cluster version holds for stored data as it did in 0.13.0, and is needed for that.
 
 import { describe, expect, onTestFinished, test } from "vitest";

@@ -199,7 +199,7 @@ describe("demo: options", () => {
 });
 
 describe("demo: a run", () => {
-  test("--faults none injects no faults, and a single-server cluster works", async () => {
+  test("--faults none injects no faults, and a single-server cluster works", { tags: "slow" }, async () => {
     const { printed, code } = await play({ faults: [], seconds: 2, servers: 1, clients: 1 });
     expect(code).toBe(0);
     expect(printed).toMatch(/^faults +none$/m);
@@ -223,7 +223,7 @@ describe("demo: a run", () => {
     }
   });
 
-  test("a process that exits mid-run restores the terminal", async () => {
+  test("a process that exits mid-run restores the terminal", { tags: "slow" }, async () => {
     const outside = new FakeOutside(true);
     const bug = new Error("a bug");
     let left = "";

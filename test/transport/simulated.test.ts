@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import type { Socket } from "../../runtime/index.js";
@@ -113,7 +115,7 @@ describe("the transport over simulated TCP", () => {
       expect(end.state().roundTripMs).toBeLessThan(idle.ms + 10);
     }));
 
-  test("replies to calls of any size, deterministically for a seed", { tags: "slow" }, async () => {
+  test("replies to calls of any size, deterministically for a seed", async () => {
     const tell: Tell = async (_, end) => {
       expect(await end.call("Test.Echo", { a: 1 })).toEqual({ args: { a: 1 } });
       const large = "x".repeat(3_000_000);

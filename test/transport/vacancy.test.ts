@@ -1,3 +1,4 @@
+// @module-tag slow
 // Which failed attempts to connect suggest that the server's process has died.
 
 import dns from "node:dns";

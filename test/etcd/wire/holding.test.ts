@@ -1,3 +1,4 @@
+// @module-tag slow
 // The listener while it holds gRPC clients. test/etcd/restart.test.ts shows for how long a node does that.
 
 import { once } from "node:events";

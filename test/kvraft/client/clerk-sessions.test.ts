@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { ClosedError, makeClerk, SessionExpiredError, type Transaction } from "../../../kvraft/index.js";
@@ -53,7 +55,7 @@ describe("clerk: exactly once", () => {
       expect(await clerk.read("x")).toEqual({ value: "b", version: 2 });
     }));
 
-  test("a retry across a restart of all servers, from snapshots", { tags: "slow" }, () =>
+  test("a retry across a restart of all servers, from snapshots", () =>
     clerkStory(10, { maxRaftState: 200 }, async ({ cluster, clerk, tap }) => {
       for (let i = 0; i < 20; i++) await clerk.append("x", "a");
       tap.onReply = () => {
@@ -65,10 +67,9 @@ describe("clerk: exactly once", () => {
       await clerk.append("x", "b");
       expect(cluster.persisters.some((persister) => persister.snapshotSize() > 0)).toBe(true);
       expect(await clerk.get("x")).toBe("a".repeat(20) + "b");
-    }),
-  );
+    }));
 
-  test("a retry at a server that knows the session only from InstallSnapshot", { tags: "slow" }, () =>
+  test("a retry at a server that knows the session only from InstallSnapshot", () =>
     clerkStory(10, { maxRaftState: 200 }, async ({ runtime, cluster, clerk, tap }) => {
       const leader = await cluster.leader();
       const late = (leader + 1) % 3;
@@ -92,8 +93,7 @@ describe("clerk: exactly once", () => {
       await eventually(runtime, () => append.settled, 10_000);
       expect(append.error).toBeUndefined();
       expect(await clerk.get("x")).toBe("a".repeat(40) + "b");
-    }),
-  );
+    }));
 });
 
 describe("clerk: sessions", () => {
@@ -256,7 +256,7 @@ describe("clerk: sessions", () => {
       expect(runtime.clock.now() - before).toBeLessThan(1001);
     }));
 
-  test("more clients than sessions: errors that say so, and nothing happens twice", { tags: "slow" }, () =>
+  test("more clients than sessions: errors that say so, and nothing happens twice", () =>
     clerkStory(5, { maxSessions: 1 }, async ({ runtime, cluster }) => {
       cluster.network.reliable(false);
       const clerks = [0, 1, 2].map(() => makeClerk(cluster.clientEnds(), { runtime }));
@@ -280,6 +280,5 @@ describe("clerk: sessions", () => {
       expect(new Set(found).size).toBe(found.length);
       expect(found).toEqual(expect.arrayContaining(done));
       for (const marker of found) expect([...done, ...unknown]).toContain(marker);
-    }),
-  );
+    }));
 });

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { type Clerk, Clerks } from "../../../kvraft/internal.js";
@@ -19,7 +21,7 @@ const sharedStory = (seeds: number, story: (world: Shared) => Promise<void>): Pr
   });
 
 describe("clients that share their connections", () => {
-  test("concurrent calls of many clerks are batched in few sessions", { tags: "slow" }, () =>
+  test("concurrent calls of many clerks are batched in few sessions", () =>
     sharedStory(3, async ({ cluster, make, tap }) => {
       const clerks = make(200);
       for (let round = 0; round < 5; round++) {
@@ -31,8 +33,7 @@ describe("clients that share their connections", () => {
       // One for the writes, and one for the reads.
       expect(tap.calls).toHaveLength(2);
       expect(cluster.node(await cluster.leader()).status().sessions).toBe(1);
-    }),
-  );
+    }));
 
   test("a call does not wait for the reply to another client's request", () =>
     sharedStory(1, async ({ cluster, make, runtime, tap }) => {
@@ -108,7 +109,7 @@ describe("clients that share their connections", () => {
       await runtime.clock.sleep(SESSION_IDLE_MS);
     }));
 
-  test("each clerk's calls keep their order through lost replies and a failover", { tags: "slow" }, () =>
+  test("each clerk's calls keep their order through lost replies and a failover", () =>
     sharedStory(20, async ({ cluster, make, runtime, tap }) => {
       const clerks = make(5);
       const lose = runtime.random.int(2, 9);
@@ -127,8 +128,7 @@ describe("clients that share their connections", () => {
       cluster.shutdown(await cluster.leader());
       await all;
       expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
-    }),
-  );
+    }));
 });
 
 describe("clients that share their connections, under faults", () => {
@@ -196,7 +196,7 @@ describe("clients that share their connections, under faults", () => {
       expect(refused).toEqual([20]);
     }));
 
-  test("without a leader, many clients send hardly more requests than a few", { tags: "slow" }, () =>
+  test("without a leader, many clients send hardly more requests than a few", () =>
     sharedStory(3, async ({ make, runtime, tap }) => {
       const clerks = make(300);
       await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "v")));
@@ -213,8 +213,7 @@ describe("clients that share their connections, under faults", () => {
       expect(tap.calls.length).toBeLessThan(7500);
       tap.onCall = () => undefined;
       await Promise.all(writes);
-    }),
-  );
+    }));
 });
 
 describe("clients that share their connections, with a backlog", () => {
@@ -240,7 +239,7 @@ describe("clients that share their connections, with a backlog", () => {
     [1, 3],
     [4, 10],
     [100, 64],
-  ])("%i writes of each take one round trip, in at most %i sessions", { tags: "slow" }, (each, sessions) =>
+  ])("%i writes of each take one round trip, in at most %i sessions", (each, sessions) =>
     sharedStory(1, async ({ cluster, make, runtime: { clock }, tap }) => {
       const clerks = make(64);
       await burst(clerks, each);
@@ -252,7 +251,7 @@ describe("clients that share their connections, with a backlog", () => {
     }),
   );
 
-  test("each clerk's writes keep their order, beside reads and through lost replies", { tags: "slow" }, () =>
+  test("each clerk's writes keep their order, beside reads and through lost replies", () =>
     sharedStory(10, async ({ make, runtime: { clock, random }, tap }) => {
       tap.onReply = (reply) => (random.int(0, 4) === 0 ? null : clock.sleep(random.int(0, 20)).then(() => reply));
       const clerks = make(6);
@@ -269,6 +268,5 @@ describe("clients that share their connections, with a backlog", () => {
       }
       await Promise.all(calls);
       expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
-    }),
-  );
+    }));
 });

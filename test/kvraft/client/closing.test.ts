@@ -1,3 +1,4 @@
+// @module-tag slow
 // Once `close` has given up, the waiting calls have failed, and nothing more is sent.
 
 import { expect, test } from "vitest";

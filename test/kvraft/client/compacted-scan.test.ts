@@ -1,3 +1,4 @@
+// @module-tag slow
 // Follows the advice of a scan that fails with COMPACTED.
 
 import { expect, test } from "vitest";

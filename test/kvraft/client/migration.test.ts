@@ -1,3 +1,4 @@
+// @module-tag slow
 // Runs the guide's recipe for changing the shape of stored JSON, as printed.
 
 import { expect, test } from "vitest";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // An option that is undefined is absent, unless it is a bound of a delete. One that is null is absent or refused, and
 // never becomes text or a number.
 

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../../kvraft/index.js";
@@ -91,7 +93,6 @@ describe("the order of one clerk's calls", () => {
 
   test(
     "runs each of many transactions on one key at most twice",
-    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const clerk = make();
       const letters = "abcdefghijklmnopqrst";
@@ -119,7 +120,6 @@ describe("the order of one clerk's calls", () => {
 
   test(
     "holds for every pair of writes, with or without a read in flight",
-    { tags: "slow" },
     story(async ({ clerk: make }) => {
       const clerk = make();
       const wrong: string[] = [];
@@ -137,25 +137,22 @@ describe("the order of one clerk's calls", () => {
     }),
   );
 
-  test.each([1, 7, 30])(
-    "keeps a later write behind a transaction for eight of its %i losses at most",
-    { tags: "slow" },
-    (losses) =>
-      story(async ({ clerk: make }) => {
-        const clerk = make();
-        const rival = make();
-        let attempts = 0;
-        const losing = clerk.transaction(async (tx) => {
-          await tx.get("k");
-          if (++attempts <= losses) await rival.put("k", "rival");
-          tx.put("k", "transaction");
-        });
-        const later = [clerk.deleteRange("tmp/"), clerk.put("tmp/x", "1"), clerk.get("tmp/y"), clerk.put("k", "later")];
-        await Promise.all(later);
-        expect(attempts).toBeLessThanOrEqual(10);
-        await losing;
-        expect(await clerk.get("k")).toBe(losses < 8 ? "later" : "transaction");
-      })(),
+  test.each([1, 7, 30])("keeps a later write behind a transaction for eight of its %i losses at most", (losses) =>
+    story(async ({ clerk: make }) => {
+      const clerk = make();
+      const rival = make();
+      let attempts = 0;
+      const losing = clerk.transaction(async (tx) => {
+        await tx.get("k");
+        if (++attempts <= losses) await rival.put("k", "rival");
+        tx.put("k", "transaction");
+      });
+      const later = [clerk.deleteRange("tmp/"), clerk.put("tmp/x", "1"), clerk.get("tmp/y"), clerk.put("k", "later")];
+      await Promise.all(later);
+      expect(attempts).toBeLessThanOrEqual(10);
+      await losing;
+      expect(await clerk.get("k")).toBe(losses < 8 ? "later" : "transaction");
+    })(),
   );
 });
 
@@ -209,7 +206,7 @@ describe("KeyOrder", () => {
       100_000,
       (i: number) => (i % 2 ? { span: { keys: [], prefixes: ["k"] } } : { key: `k${i}`, isCommand: false }),
     ],
-  ])("takes a fixed number of steps for each of many queued %s", { tags: "slow" }, (_, count, shapeOf) => {
+  ])("takes a fixed number of steps for each of many queued %s", (_, count, shapeOf) => {
     expect(stepsPerCall(count, shapeOf)).toBeLessThan(1.1 * stepsPerCall(100, shapeOf));
   });
 });

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Bytes belong to their holder: a caller may change, or give away, both those that it passes and those that it gets.
 
 import { runInNewContext } from "node:vm";
@@ -84,23 +85,19 @@ onEveryClerk("each value that a caller gets has a buffer of its own", async ({ k
   }
 });
 
-test(
-  "a state machine owns its arguments, its client the results, and a backup's reader the chunks",
-  { tags: "slow" },
-  async () => {
-    const measure = (parts) => parts.map((part) => foreignBytes(takeOver(part).length));
-    const machine = { apply: measure, query: measure, snapshot: () => [foreignBytes(1)], restore: () => {} };
-    const nodes = await TestNodes.prepare(2);
-    await Promise.all([1, 2].map((id) => nodes.start(id, { stateMachines: { machine: { ...machine } } })));
-    for (const node of [nodes.node(1), nodes.node(2)]) {
-      for (const call of ["submit", "query"]) {
-        const results = await node.rsm("machine")[call]([foreignBytes(2), Buffer.from("abc")]);
-        expect(results.map((result) => takeOver(result).length)).toEqual([2, 3]);
-      }
-      await node.clerk.put("a", "1");
-      for (const options of [{}, { format: "etcd" }]) {
-        for await (const chunk of node.backup(options)) expect(chunk.length).toBe(takeOver(chunk).length);
-      }
+test("a state machine owns its arguments, its client the results, and a backup's reader the chunks", async () => {
+  const measure = (parts) => parts.map((part) => foreignBytes(takeOver(part).length));
+  const machine = { apply: measure, query: measure, snapshot: () => [foreignBytes(1)], restore: () => {} };
+  const nodes = await TestNodes.prepare(2);
+  await Promise.all([1, 2].map((id) => nodes.start(id, { stateMachines: { machine: { ...machine } } })));
+  for (const node of [nodes.node(1), nodes.node(2)]) {
+    for (const call of ["submit", "query"]) {
+      const results = await node.rsm("machine")[call]([foreignBytes(2), Buffer.from("abc")]);
+      expect(results.map((result) => takeOver(result).length)).toEqual([2, 3]);
     }
-  },
-);
+    await node.clerk.put("a", "1");
+    for (const options of [{}, { format: "etcd" }]) {
+      for await (const chunk of node.backup(options)) expect(chunk.length).toBe(takeOver(chunk).length);
+    }
+  }
+});

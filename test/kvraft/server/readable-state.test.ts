@@ -1,3 +1,4 @@
+// @module-tag slow
 // Every kind of reader waits for a readable state in `StateAccess.whenReadable`.
 import { afterEach, expect, test, vi } from "vitest";
 

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 

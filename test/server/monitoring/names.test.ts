@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 
 import { expect, test } from "vitest";
 
@@ -76,29 +76,25 @@ test.each([
   }),
 );
 
-test(
-  "two dead names of five delay no node that has a new address, and are found when they return",
-  { tags: "slow" },
-  () =>
-    withNames(5, async (nodes, dns, log) => {
-      dns.changesAddresses = true;
-      await nodes.startAll();
-      await nodes.node(2).clerk.put("key", "before");
-      dns.outcomeOf = (name) => (["s3", "s4"].includes(name) ? DEAD : QUICK);
-      for (const id of [4, 5]) nodes.crash(id);
-      await nodes.runtime.clock.sleep(15_000);
-      expect(findings(nodes)).toContain("node 1, 2, 3: the DNS lookup of s3 fails (EAI_AGAIN)");
-      expect(log.join()).toContain("the DNS lookup of s3 fails (EAI_AGAIN), and so does its last known address");
+test("two dead names of five delay no node that has a new address, and are found when they return", () =>
+  withNames(5, async (nodes, dns, log) => {
+    dns.changesAddresses = true;
+    await nodes.startAll();
+    await nodes.node(2).clerk.put("key", "before");
+    dns.outcomeOf = (name) => (["s3", "s4"].includes(name) ? DEAD : QUICK);
+    for (const id of [4, 5]) nodes.crash(id);
+    await nodes.runtime.clock.sleep(15_000);
+    expect(findings(nodes)).toContain("node 1, 2, 3: the DNS lookup of s3 fails (EAI_AGAIN)");
+    expect(log.join()).toContain("the DNS lookup of s3 fails (EAI_AGAIN), and so does its last known address");
 
-      nodes.crash(1);
-      await nodes.start(1);
-      await nodes.node(2).clerk.put("key", "after", { timeoutMs: 4000 });
+    nodes.crash(1);
+    await nodes.start(1);
+    await nodes.node(2).clerk.put("key", "after", { timeoutMs: 4000 });
 
-      dns.outcomeOf = () => QUICK;
-      for (const id of [4, 5]) await nodes.start(id);
-      await nodes.leader();
-    }),
-);
+    dns.outcomeOf = () => QUICK;
+    for (const id of [4, 5]) await nodes.start(id);
+    await nodes.leader();
+  }));
 
 test("a client reconnects to the last good address while DNS is down, and close waits for no lookup", () =>
   withNames(1, async (nodes, dns) => {

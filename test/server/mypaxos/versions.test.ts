@@ -1,3 +1,4 @@
+// @module-tag slow
 // From cluster version 6 on, each item of a batch gets its result as it was when the callback returned it.
 import { describe, expect, test } from "vitest";
 

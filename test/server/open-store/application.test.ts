@@ -1,3 +1,4 @@
+// @module-tag slow
 // Tests the default timeout, and the messages that an application gets when hot reloading runs its module again.
 import { runInNewContext } from "node:vm";
 

@@ -1,3 +1,4 @@
+// @module-tag slow
 // CI runs these scenarios against the packed package too, under all three runners.
 import { createRequire } from "node:module";
 

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Tests how TTLs, leases and locks end while the directory of a store is closed.
 import { expect, test, vi } from "vitest";
 

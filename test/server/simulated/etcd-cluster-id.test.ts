@@ -1,3 +1,4 @@
+// @module-tag slow
 // The cluster id in the responses of the etcd port (server/assembly/etcd-port.ts).
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";

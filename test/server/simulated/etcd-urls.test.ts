@@ -1,3 +1,4 @@
+// @module-tag slow
 // A node remembers its peers' etcd URLs across a restart (server/assembly/etcd-members.ts).
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";

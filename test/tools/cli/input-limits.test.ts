@@ -1,3 +1,4 @@
+// @module-tag slow
 // Input that is too deep, too large or not text gets one short line and the exit code 2. input-memory.test.ts has the
 // inputs that need a process of their own.
 

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import type { MemberList } from "../../../consensus/index.js";
@@ -124,12 +126,8 @@ describe("plans that change the members", () => {
     for (const plan of plans) expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   });
 
-  test.each(ENGINE_NAMES)(
-    "%s reaches the last target, on bare servers and on nodes",
-    { tags: "slow" },
-    async (engine) => {
-      expect(await finalMembers(planOf(engine, changes))).toBe("S1 S2 S3 (S4)");
-      expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 9000 })).toBe("S1 S2 S3 (S4)");
-    },
-  );
+  test.each(ENGINE_NAMES)("%s reaches the last target, on bare servers and on nodes", async (engine) => {
+    expect(await finalMembers(planOf(engine, changes))).toBe("S1 S2 S3 (S4)");
+    expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 9000 })).toBe("S1 S2 S3 (S4)");
+  });
 });

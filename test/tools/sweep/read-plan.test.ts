@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -102,7 +104,7 @@ describe("plans that are accepted", () => {
     }
   });
 
-  test("every generated plan, of either engine", { tags: "slow" }, () => {
+  test("every generated plan, of either engine", () => {
     const drawn = new Set<string>();
     for (const seed of seedsOf(400)) {
       const plan = generatePlan(seed, seed % 2 === 0 ? "raft" : "paxos");
@@ -112,7 +114,7 @@ describe("plans that are accepted", () => {
     expect(drawn).toEqual(new Set(FAULT_KINDS));
   });
 
-  test("unusual cluster sizes", { tags: "slow" }, async () => {
+  test("unusual cluster sizes", async () => {
     for (const servers of [1, 2, 9]) {
       const core = { servers: Array.from({ length: servers }, (_, i) => i), others: [] };
       const plan = { ...generatePlan(1), servers, faults: [], core };

@@ -1,3 +1,4 @@
+// @module-tag slow
 // A Clerk that forwards the reads of a popular key still resolves its calls in order, and each call keeps its own
 // limits.
 

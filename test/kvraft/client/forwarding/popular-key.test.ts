@@ -1,3 +1,4 @@
+// @module-tag slow
 // One Clerk overlaps reads and writes of one key. Its writes share their syncs, and each read keeps its place among
 // them.
 
@@ -338,10 +339,9 @@ describe("a read between two writes", () => {
   );
 });
 
-test("the reads of 20,000 keys can wait for one range delete", { tags: "slow" }, () =>
+test("the reads of 20,000 keys can wait for one range delete", () =>
   clerkStory(1, {}, async ({ clerk }) => {
     await clerk.put("cache/1", "stale");
     const calls = [clerk.deleteRange("cache/"), ...times(20_000, (i) => clerk.get(`cache/${i}`))];
     expect(new Set(await Promise.all(calls))).toEqual(new Set([1, ""]));
-  }),
-);
+  }));

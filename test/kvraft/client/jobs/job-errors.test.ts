@@ -70,7 +70,7 @@ test.each([
   }),
 );
 
-describe("a job whose runs lose the lock", () => {
+describe("a job whose runs lose the lock", { tags: "slow" }, () => {
   /** Runs a job for two minutes. Each run for which `loses` is true has its lock deleted, and stops at the abort. */
   async function runsOf({ kv, clock }, loses: (count: number) => boolean, options = {}) {
     const runs: { dueMs: number; at: number }[] = [];
@@ -123,7 +123,7 @@ test("a run that awaits its job's close is warned once, after five seconds", () 
     expect(warnings).toEqual([expect.stringContaining("call close() there without await")]);
   }));
 
-test("a worker that exits before it trusts its clock says that it has left periods undone", () =>
+test("a worker that exits before it trusts its clock says that it has left periods undone", { tags: "slow" }, () =>
   scene(async ({ kv, clock, warnings }) => {
     const workFor = async (ms: number) => {
       let runs = 0;
@@ -138,4 +138,5 @@ test("a worker that exits before it trusts its clock says that it has left perio
     expect(warnings).toEqual([expect.stringContaining("keep a process running for three minutes")]);
     expect(await workFor(180_000)).toBeGreaterThan(5);
     expect(warnings).toHaveLength(1);
-  }));
+  }),
+);

@@ -1,3 +1,4 @@
+// @module-tag slow
 // A `compare`, or a transaction that has read nothing, is an ordinary write: it shares its sync with the calls around
 // it, and keeps its place among them.
 

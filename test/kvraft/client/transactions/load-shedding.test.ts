@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { AsyncResource } from "node:async_hooks";
 
 import { describe, expect, test } from "vitest";
@@ -40,7 +42,7 @@ const SHAPES: Record<string, (tx: Transaction, item: string) => Promise<unknown>
   listsItems: (tx) => tx.list("items/").then(() => add(tx, "total")),
 };
 
-test("a healthy cluster never stands still under transactions of mixed shapes", { tags: "slow" }, () =>
+test("a healthy cluster never stands still under transactions of mixed shapes", () =>
   forSeeds(6, async (runtime) => {
     const { clock, random } = runtime;
     const below = (limit: number): number => Math.floor(random.next() * limit);
@@ -64,8 +66,7 @@ test("a healthy cluster never stands still under transactions of mixed shapes", 
     await Promise.all(clerks.flatMap((clerk) => Array.from({ length: 12 }, () => keepCalling(clerk))));
     expect(await clerks[0]!.get("total")).toBe("120");
     expect(longestPauseMs, `the longest pause with ${names.join(", ")}`).toBeLessThan(400);
-  }),
-);
+  }));
 
 const SALES: Record<string, (id: number) => Body> = {
   "one key": (id) => (tx) => add(tx, "stock").then(() => tx.put(`orders/${id}`, "")),
@@ -105,7 +106,7 @@ describe("under twice the load that a key can take", () => {
     [4, [400], "a price first"],
     [4, [400], "two keys"],
     [32, [400], "one key"],
-  ])("%i clerks with timeouts of %s ms keep committing sales of %s", { tags: "slow" }, (count, timeouts, name) =>
+  ])("%i clerks with timeouts of %s ms keep committing sales of %s", (count, timeouts, name) =>
     forSeeds(1, async (runtime) => {
       const { clock, random } = runtime;
       const clerks = await startClerks(runtime, count);

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { makeClerk, type Transaction } from "../../../../kvraft/index.js";

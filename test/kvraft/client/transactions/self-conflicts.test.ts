@@ -1,3 +1,4 @@
+// @module-tag slow
 // A transaction fails if its own function causes its conflicts, and keeps trying if other code does.
 
 import { AsyncLocalStorage } from "node:async_hooks";

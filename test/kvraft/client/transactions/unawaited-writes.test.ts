@@ -1,3 +1,4 @@
+// @module-tag slow
 // A write after the function's return fails the transaction, however many microtasks lie between the two.
 
 import { runInNewContext } from "node:vm";

@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 // A program passes a `timeoutMs` of null or NaN if its setting is missing. Each call of `connect`'s client either
 // treats that as left out, or refuses it as the releases do.
 

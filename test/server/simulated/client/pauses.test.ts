@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 // A pause of the client's own process does not count as time in which the cluster was unreachable.
 
 import { describe, expect, test } from "vitest";

@@ -1,3 +1,4 @@
+// @module-tag slow
 // `openStore` on the directory of a stopped cluster's node 1.
 
 import { describe, expect, test } from "vitest";

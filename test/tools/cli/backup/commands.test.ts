@@ -41,22 +41,26 @@ const failureOf = (stream: AsyncIterable<Uint8Array>): Promise<string> =>
     ({ code, message }) => `${code} ${message}`,
   );
 
-test.each(ENGINE_NAMES)("a stopped node's snapshot and log are read, and nothing is written (%s)", async (engine) => {
-  const nodes = await TestNodes.start(1, { engine });
-  const node = nodes.node(1);
-  await node.clerk.put("a", "in the snapshot");
-  await node.snapshot("kv");
-  await node.clerk.put("b", "in the log");
-  expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
-  await nodes.stop(1);
-  const before = listing(nodes.dataDir);
-  const file = join(scratch(), "kv.backup");
-  const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
-  expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
-  expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
-  expect(listing(nodes.dataDir)).toEqual(before);
-  expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
-});
+test.each(ENGINE_NAMES)(
+  "a stopped node's snapshot and log are read, and nothing is written (%s)",
+  { tags: "slow" },
+  async (engine) => {
+    const nodes = await TestNodes.start(1, { engine });
+    const node = nodes.node(1);
+    await node.clerk.put("a", "in the snapshot");
+    await node.snapshot("kv");
+    await node.clerk.put("b", "in the log");
+    expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
+    await nodes.stop(1);
+    const before = listing(nodes.dataDir);
+    const file = join(scratch(), "kv.backup");
+    const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
+    expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
+    expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
+    expect(listing(nodes.dataDir)).toEqual(before);
+    expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
+  },
+);
 
 test.each([false, true])(
   "a restore and a copy mention users only if one was added (%s)",
@@ -92,6 +96,7 @@ test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine
 
 test.each(ENGINE_NAMES)(
   "the directory of a restored node is read, so a second loss has a way out (%s)",
+  { tags: "slow" },
   async (engine) => {
     await using old = await openStore();
     await old.put("a", "before");
@@ -278,25 +283,29 @@ test("--keep removes the oldest backups by number, only its own, and none after 
   expect(readdirSync(dir).sort()).toEqual([...kept, expect.stringMatching(/^kvraft-000010-\d{8}T\d{6}Z\.backup$/)]);
 });
 
-test.each(["kvraft", "etcd"])("--keep removes no backup of another cluster, in the format %s", async (format) => {
-  const dir = scratch();
-  const dataDir = scratch();
-  const backUp = () => kvraft(["backup", dir, "--keep", "2", "--format", format, "--data-dir", dataDir]);
-  await kvraft(["put", "orders/7", "paid", "--data-dir", dataDir]);
-  for (let i = 0; i < 3; i++) expect((await backUp()).err).not.toContain("another cluster");
-  const good = readdirSync(dir).sort();
-  expect(good).toEqual([expect.stringMatching(/^kvraft-000002-/), expect.stringMatching(/^kvraft-000003-/)]);
+test.each(["kvraft", "etcd"])(
+  "--keep removes no backup of another cluster, in the format %s",
+  { tags: "slow" },
+  async (format) => {
+    const dir = scratch();
+    const dataDir = scratch();
+    const backUp = () => kvraft(["backup", dir, "--keep", "2", "--format", format, "--data-dir", dataDir]);
+    await kvraft(["put", "orders/7", "paid", "--data-dir", dataDir]);
+    for (let i = 0; i < 3; i++) expect((await backUp()).err).not.toContain("another cluster");
+    const good = readdirSync(dir).sort();
+    expect(good).toEqual([expect.stringMatching(/^kvraft-000002-/), expect.stringMatching(/^kvraft-000003-/)]);
 
-  rmSync(join(dataDir, "node-1"), { recursive: true });
-  await (await openStore({ dataDir })).close();
-  const warning = `2 files that may be of another cluster, such as ${good[1]}`;
-  for (let i = 0; i < 3; i++) expect((await backUp()).err).toContain(warning);
-  expect(readdirSync(dir).sort()).toEqual([
-    ...good,
-    expect.stringMatching(/^kvraft-000005-/),
-    expect.stringMatching(/^kvraft-000006-/),
-  ]);
-});
+    rmSync(join(dataDir, "node-1"), { recursive: true });
+    await (await openStore({ dataDir })).close();
+    const warning = `2 files that may be of another cluster, such as ${good[1]}`;
+    for (let i = 0; i < 3; i++) expect((await backUp()).err).toContain(warning);
+    expect(readdirSync(dir).sort()).toEqual([
+      ...good,
+      expect.stringMatching(/^kvraft-000005-/),
+      expect.stringMatching(/^kvraft-000006-/),
+    ]);
+  },
+);
 
 test.each(["kvraft", "etcd"])("--keep removes nothing for a cluster without an identity (%s)", async (format) => {
   const dir = scratch();
