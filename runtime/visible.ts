@@ -17,6 +17,11 @@ export function visibleLine(text: string): string {
   return visible(text).replaceAll("\n", "\\n");
 }
 
+/** Joins the lines of a report, each of which may hold users' text. */
+export function visibleLines(lines: readonly string[]): string {
+  return lines.map(visibleLine).join("\n");
+}
+
 /** Quotes text as JSON, on one line. `JSON.stringify` alone keeps DEL, the C1 controls and bidirectional overrides. */
 export function visibleJson(text: string | readonly string[] | undefined): string {
   return visible(JSON.stringify(text) ?? "undefined");

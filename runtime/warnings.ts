@@ -1,14 +1,14 @@
 // Process warnings, which report a problem that no call can return.
 
 import { processWide } from "./process-wide.js";
-import { visible } from "./visible.js";
+import { visibleLine } from "./visible.js";
 
 /** Emits a process warning. A browser has no process, so there the warning goes to the console. */
 export function emitWarning(message: string): void {
   if (typeof globalThis.process?.emitWarning === "function") {
-    process.emitWarning(visible(message), "KvraftWarning");
+    process.emitWarning(visibleLine(message), "KvraftWarning");
   } else {
-    console.warn(visible(message));
+    console.warn(visibleLine(message));
   }
 }
 

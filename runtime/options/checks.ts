@@ -242,7 +242,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
 export const normalizeName = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
 /** Returns the Damerau-Levenshtein distance: the number of insertions, deletions, substitutions and adjacent swaps. */
-function editDistance(a: string, b: string): number {
+export function editDistance(a: string, b: string): number {
   // `row[j]` is the distance between the first `i` letters of `a` and the first `j` of `b`.
   let twoRowsUp: number[] = [];
   let rowAbove = Array.from({ length: b.length + 1 }, (_, j) => j);

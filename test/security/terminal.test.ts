@@ -1,9 +1,13 @@
+import { join } from "node:path";
+
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { emitWarning, KvraftError, visible } from "../../runtime/index.js";
 import { checkStateMachine } from "../../testing/index.js";
+import { warn } from "../../tools/cli/command.js";
+import { table } from "../../tools/cli/table.js";
 import { kvraft } from "../harness/process/command-line.js";
-import { TestNodes } from "../harness/process/nodes.js";
+import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { Sum } from "../harness/sim/sum.js";
 
 /** Escape sequences that clear the screen and set the window title, followed by their one-character (C1) forms. */
@@ -54,12 +58,45 @@ test("an argument cannot add a line to a command's message", async () => {
     ["member", text],
     ["user", text],
     ["shards", text],
+    ["get", "k", "--group", text],
+    ["get", "k", "--config", text],
+    ["inspect", text],
+    ["import", text],
+    ["check", text],
     [text],
   ]) {
     const { out, err } = await kvraft(args, environment);
     expect.soft(out + err, args[0]).toContain("a\\nforged");
     expect.soft(out + err, args[0]).not.toMatch(CONTROL);
   }
+});
+
+test("stored names cannot add a line to any report", { tags: "slow" }, async () => {
+  const nodes = await TestNodes.start(1);
+  const { clerk } = nodes.node(1);
+  const text = "a\nforged";
+  await clerk.put(`${text}/${text}`, text);
+  await using _lock = await clerk.lock(text);
+  // The second run shows that the first has been recorded.
+  let runs = 0;
+  await using _job = clerk.every(text, 100, () => void runs++);
+  await vi.waitUntil(() => runs >= 2, { timeout: 60_000 });
+
+  const backup = join(scratch(), "kv.backup");
+  await kvraft(["backup", backup], environmentOf(nodes));
+  const restore = ["restore", backup, "--data-dir", scratch()];
+  for (const args of [["inspect", backup], restore, ["list"], ["usage"], ["locks"], ["export"]]) {
+    const { out, err } = await kvraft(args, environmentOf(nodes));
+    expect.soft(out, args[0]).toContain("a\\nforged");
+    expect.soft(out + err, args[0]).not.toMatch(/^\s*forged/m);
+  }
+});
+
+test("neither can a table's cell or a command's warning", () => {
+  expect(table([["a\nb", "c"]])).toBe("a\\nb  c");
+  const err = vi.fn<(text: string) => void>();
+  warn({ err }, "a\nb");
+  expect(err.mock.calls).toEqual([["kvraft: warning: a\\nb\n"]]);
 });
 
 class Throwing extends Sum {
@@ -94,8 +131,8 @@ test("the library's errors and warnings escape what they quote", async () => {
 
   const emit = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => emit.mockRestore());
-  emitWarning(ORDERS);
-  expect(emit).toHaveBeenCalledWith(SHOWN, "KvraftWarning");
+  emitWarning(`${ORDERS}\nforged`);
+  expect(emit).toHaveBeenCalledWith(`${SHOWN}\\nforged`, "KvraftWarning");
 });
 
 test("a bidirectional override cannot reorder a line", () => {

@@ -4,7 +4,15 @@
 
 import { Option, type Command } from "commander";
 
-import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean, visible } from "../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  isFlag,
+  sourcesOf,
+  readText,
+  setting,
+  boolean,
+  visibleLine,
+} from "../../runtime/index.js";
 import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
 import { expandHome } from "../../server/config/typed-files.js";
 import { wrapFooter } from "./help.js";
@@ -60,7 +68,7 @@ const UNITS: Readonly<Record<string, Units>> = {
 
 /** Prints a warning to standard error. */
 export function warn({ err }: Pick<Outside, "err">, message: string): void {
-  err(`kvraft: warning: ${visible(message)}\n`);
+  err(`kvraft: warning: ${visibleLine(message)}\n`);
 }
 
 /** Warns of a bare number that was probably meant as seconds, which Redis, etcd and flock count. */

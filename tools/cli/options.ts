@@ -14,6 +14,7 @@ import {
   integer,
   TimeoutError,
   visible,
+  visibleLine,
   type Check,
   type Settings,
 } from "../../runtime/index.js";
@@ -118,7 +119,7 @@ export async function withClient(
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
     if (!hasWarned) {
-      err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(complete(reason))}\n`);
+      err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visibleLine(complete(reason))}\n`);
     }
     hasWarned = true;
   };

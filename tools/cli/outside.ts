@@ -1,7 +1,7 @@
 // The boundary between the subcommands of `kvraft` and their process: the environment and streams (`Outside`), the exit
 // codes, and the conversion of an error to a message and an exit code.
 
-import { KvraftError, visible, type Runtime } from "../../runtime/index.js";
+import { KvraftError, visible, visibleLines, type Runtime } from "../../runtime/index.js";
 import type { Environment } from "../../server/config/sources.js";
 import { jsonLogger } from "./json-logger.js";
 import { lossy, nonBlocking, writeFully } from "./output.js";
@@ -201,8 +201,10 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
     if (json) {
       outside.out(visible(`${JSON.stringify({ error: { code, message, maybeApplied } })}\n`));
     } else {
+      // A message may quote users' text, so it gets several lines only if the error lists them.
+      const { lines = [message] } = error as { lines?: readonly string[] };
       outside.err(
-        `kvraft: ${visible(message)}${maybeApplied ? "; the operation may still have been applied" : ""} [${code}]\n`,
+        `kvraft: ${visibleLines(lines)}${maybeApplied ? "; the operation may still have been applied" : ""} [${code}]\n`,
       );
     }
     outside.setExitCode(EXIT_OF[code] ?? Exit.bug);

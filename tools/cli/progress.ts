@@ -1,3 +1,5 @@
+import { visibleLine } from "../../runtime/index.js";
+
 const WIDTH = 24;
 const REDRAW_MS = 200;
 const CLEAR_LINE = "\r\u001b[K";
@@ -29,7 +31,7 @@ export class ProgressBar {
     if (!isTerminal || now() - this.#drawnAtMs < REDRAW_MS) return;
     this.#drawnAtMs = now();
     const line = fraction === null ? text : `${barOf(fraction)} ${text}`;
-    write(CLEAR_LINE + line.slice(0, (columns || 80) - 1));
+    write(CLEAR_LINE + visibleLine(line).slice(0, (columns || 80) - 1));
   }
 
   /** Erases the bar, so that the caller can print a line. The next update draws at once. */

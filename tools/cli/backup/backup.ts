@@ -132,7 +132,7 @@ async function save(file: string, texts: Texts, outside: Outside, begin: Begin):
   const { isTTY, columns } = process.stderr;
   const bar = new ProgressBar({ write: outside.err, isTerminal: isTTY, columns });
   const onProgress = ({ group, bytes: done, totalBytes }: BackupProgress): void =>
-    bar.update(done / totalBytes, `${bytes(done)} of about ${bytes(totalBytes)}, group ${visible(group)}`);
+    bar.update(done / totalBytes, `${bytes(done)} of about ${bytes(totalBytes)}, group ${group}`);
   const hash = createHash("sha256");
   let size = 0;
   async function* chunks(signal: AbortSignal): AsyncGenerator<Uint8Array> {

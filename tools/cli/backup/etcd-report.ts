@@ -3,7 +3,7 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
 
-import { counted } from "../../../runtime/index.js";
+import { counted, visibleLines } from "../../../runtime/index.js";
 import type { EtcdContents } from "../../../server/backup/etcd-contents.js";
 import type { BackupInspection } from "../../../server/backup/inspect.js";
 import { HintedBytes } from "../../../server/backup/source.js";
@@ -65,7 +65,7 @@ export function describeEtcdFile(backup: BackupInspection, etcd: EtcdContents): 
     ["store", `${counted(keys, "key")}, ${counted(leases, "lease")}, revision ${etcd.revision}`],
     ["history", describeHistory(etcd)],
   ]);
-  return [summary, ...describeMove(etcd, leases)].join("\n");
+  return `${summary}\n${visibleLines(describeMove(etcd, leases))}`;
 }
 
 /** Says what does not carry over from etcd to kvraft, and what to do. Each paragraph begins with an empty line. */

@@ -5,7 +5,7 @@ import { addAbortSignal, Readable } from "node:stream";
 
 import type { Command } from "commander";
 
-import { boolean, counted, integer, nonEmpty, setting, visible } from "../../../runtime/index.js";
+import { boolean, counted, integer, nonEmpty, setting, visibleLines } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
@@ -111,8 +111,8 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
   }).finally(() => bar.clear());
 
   if (report.replayWarning !== undefined) warn(outside, report.replayWarning);
-  const text = [...describe(report), ...(isStore ? stepsForStore(given.dataDir) : stepsForCluster(report))].join("\n");
-  outside.out(visible(`${isJson ? JSON.stringify(report) : text}\n`));
+  const lines = [...describe(report), ...(isStore ? stepsForStore(given.dataDir) : stepsForCluster(report))];
+  outside.out(`${visibleLines(isJson ? [JSON.stringify(report)] : lines)}\n`);
   return Exit.ok;
 }
 

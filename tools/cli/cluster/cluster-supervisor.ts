@@ -7,7 +7,7 @@
 
 import { join } from "node:path";
 
-import { KvraftError, poll, realRuntime } from "../../../runtime/index.js";
+import { KvraftError, poll, realRuntime, visibleLine } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import { addressText, nodeOf } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
@@ -224,7 +224,7 @@ export class ClusterSupervisor {
         running.state = "up";
         onChange();
       },
-      onWarning: (text) => report({ event: "warning", group, id, text }, `${name} warns: ${text}`),
+      onWarning: (text) => report({ event: "warning", group, id, text }, `${name} warns: ${visibleLine(text)}`),
       onExit: (how, errorOutput, restartMs, code) => {
         const isRemoved = code === Exit.removed || this.#running.get(id) !== running;
         const final = isRemoved ? "it was removed from the cluster, and stays stopped" : "it cannot start";

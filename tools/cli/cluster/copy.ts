@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 
-import { counted, shell } from "../../../runtime/index.js";
+import { counted, shell, visibleLines } from "../../../runtime/index.js";
 import { wholeBackupFromDirectory } from "../../../server/backup/directory.js";
 import { restore, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
@@ -72,11 +72,10 @@ function warnOfUsers({ users, etcd }: RestoreReport, dataDir: string, outside: O
     warn(outside, `${what}; ${remedy}`);
   }
 
-  const lines = etcd === undefined ? [] : describeUsers(etcd);
+  const [heading, ...commands] = etcd === undefined ? [] : describeUsers(etcd);
   const config = shell`--config ${join(dataDir, CLUSTER_FILE)}`;
-  // The commands follow the first line, if there are any.
-  if (lines.length > 1) lines.push(`  # give each command ${config}`);
-  if (lines.length > 0) warn(outside, lines.join("\n"));
+  if (heading !== undefined) warn(outside, heading);
+  if (commands.length > 0) outside.err(`${visibleLines([...commands, `  # give each command ${config}`])}\n`);
 }
 
 async function checkUnused(source: string, flags: ClusterFlags): Promise<void> {

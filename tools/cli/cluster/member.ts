@@ -3,7 +3,15 @@
 
 import type { Command } from "commander";
 
-import { boolean, InvalidArgumentError, setting, shell, visibleJson, visibleLine } from "../../../runtime/index.js";
+import {
+  boolean,
+  InvalidArgumentError,
+  setting,
+  shell,
+  visibleJson,
+  visibleLine,
+  visibleLines,
+} from "../../../runtime/index.js";
 import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/membership/cluster-members.js";
 import type { MemberOverview } from "../../../server/monitoring/member-overview.js";
 import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
@@ -109,9 +117,7 @@ async function makeChange(
   if (isDone) {
     if (isTerminal && result.isNew) err("the change is accepted, and goes on if you interrupt this command\n");
     const bar = new ProgressBar({ write: err, isTerminal, columns: process.stderr.columns });
-    await members
-      .follow(result, ({ fraction, message }) => bar.update(fraction, visibleLine(message)))
-      .finally(() => bar.clear());
+    await members.follow(result, ({ fraction, message }) => bar.update(fraction, message)).finally(() => bar.clear());
   }
   const id = Number.parseInt(first);
   const done = { add: `added as a ${learner ? "learner" : "voter"}`, remove: "removed", replace: "replaced" }[
@@ -126,7 +132,7 @@ async function makeChange(
     : `nothing to change: the members are as requested`;
   return {
     json: { ...result, dryRun, isDone },
-    text: [headline, ...describeResult(result), ...(result.warnings ?? [])].join("\n"),
+    text: visibleLines([headline, ...describeResult(result), ...(result.warnings ?? [])]),
   };
 }
 

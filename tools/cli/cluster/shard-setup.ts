@@ -48,7 +48,7 @@ function earlyKeysError(dataDir: string, plans: readonly Plan[]): GroupInUseErro
     shell`  npx kvraft import ${file} --config ${join(newDir, CLUSTER_FILE)}`,
     "Then add your users again, and give your programs the new secrets",
   ];
-  return new GroupInUseError(lines.join("\n"));
+  return Object.assign(new GroupInUseError(lines.join("\n")), { lines });
 }
 
 async function setUp(

@@ -128,7 +128,7 @@ async function hold(
 ): Promise<number> {
   const { ttl, wait, value = `${hostname()} (process ${process.pid})` } = readFlags(electFlags, texts);
   const signals = new Signals();
-  const say = (text: string): void => outside.err(`kvraft: ${visible(text)}\n`);
+  const say = (text: string): void => outside.err(`kvraft: ${visibleLine(text)}\n`);
   let lock: Lock | null = null;
   try {
     lock = await acquire(context, name, { value, ttlMs: ttl, signal: signals.stop }, wait ?? Infinity, say);

@@ -2,7 +2,15 @@
 // shards go to the other groups, empty or refilled from a backup. Unlike the other changes (change.ts), this command
 // does the work itself, because only it has the backup.
 
-import { boolean, counted, integer, InvalidArgumentError, nonEmpty, setting } from "../../../runtime/index.js";
+import {
+  boolean,
+  counted,
+  integer,
+  InvalidArgumentError,
+  nonEmpty,
+  setting,
+  visibleLine,
+} from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { MAX_FLOOR } from "../../../server/backup/floor.js";
 import type { AbandonReport, LostShard, ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
@@ -103,6 +111,6 @@ function describeLoss({ lost, backup }: AbandonReport, dryRun: boolean): string[
     `these shards ${lose} ${loss}:`,
     table([["lost", "to", "keys"], ...cells]),
     ...(backup?.source === "directory" ? [MAY_LACK_WRITES] : []),
-    ...(backup?.losses ?? []),
+    ...(backup?.losses ?? []).map(visibleLine),
   ];
 }

@@ -1,7 +1,7 @@
 // `kvraft shards join`, `leave` and `move`, which change the groups that hold the shards of a sharded store. The
 // cluster moves the shards by itself, so these commands only request the change and show its progress.
 
-import { boolean, counted, KvraftError, nonEmpty, setting, visible } from "../../../runtime/index.js";
+import { boolean, counted, KvraftError, nonEmpty, setting } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
 import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
@@ -115,7 +115,7 @@ function follow(request: Request, outside: Outside): Promise<ShardPlan> {
       warn(outside, `${problem}; still trying`);
     }
     const now = moving.map(({ shard, to }) => `; ${shard} to ${to}`).join("");
-    bar.update(done / total, visible(`${done} of ${counted(total, "shard")}${now}`));
+    bar.update(done / total, `${done} of ${counted(total, "shard")}${now}`);
   };
   return interruptible(async (signal) => {
     try {

@@ -1,7 +1,7 @@
 // The output of `kvraft shards`: a table of the groups, one of the busiest shards, and notes on whatever needs
 // attention.
 
-import { counted, KvraftError, visibleLine } from "../../../runtime/index.js";
+import { counted, KvraftError, visibleLines } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import type { ShardsStatus } from "../../../server/shards/store-status.js";
 import { folderOf, shardOf } from "../../../shards/internal.js";
@@ -81,7 +81,7 @@ export function describeShards(status: ShardsStatus, { all = false, columns = In
   const isPartial = groups.some(({ error }) => error !== null);
   const total = `${isPartial ? "at least " : ""}${counted(count(sumOf(shards, "keys")), "key")}, ${bytes(sumOf(shards, "bytes"))}`;
   const head = `${counted(shards.length, "shard")} in ${counted(groups.length, "group")}, configuration ${number}: ${total}`;
-  const parts = [head, groupTable(groups, columns), shardTable(shards, all), notesOn(status, folder).join("\n")];
+  const parts = [head, groupTable(groups, columns), shardTable(shards, all), visibleLines(notesOn(status, folder))];
   return parts.filter((part) => part !== "").join("\n\n");
 }
 
@@ -132,9 +132,7 @@ function shardTable(shards: readonly Shard[], all: boolean): string {
 
 function notesOn(status: ShardsStatus, folder: string | undefined): string[] {
   const { groups, shards, isPaused } = status;
-  const notes = groups.flatMap(({ name, error }) =>
-    error === null ? [] : `group ${name} is down: ${visibleLine(error)}`,
-  );
+  const notes = groups.flatMap(({ name, error }) => (error === null ? [] : `group ${name} is down: ${error}`));
   if (groups.length === 0) notes.push('no group has joined; add one: "kvraft shards join NAME HOST:PORT,..."');
   const pending = shards.filter(({ to, target }) => (to ?? target) !== null).length;
   if (pending > 0) notes.push(`${counted(pending, "shard")} ${pending === 1 ? "has" : "have"} yet to move`);
