@@ -87,11 +87,11 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     "outside, loss": RESCUE,
     "serves only": "The other groups are copied, and stay on disk.",
     "${what}; ${remedy}": "Those users are refused until the secret is there.",
-    "lines.join": "etcd's users are refused until they have been added.",
+    heading: "etcd's users are refused until they have been added.",
   },
   "tools/cli/cluster/serve.ts": {
     "outside, message": "The start is failing, and this names a likely cause.",
-    "{ variable }": "The variable resembles no setting, or is etcd's, so it may be another program's.",
+    "{ variable }": "The variable stands for no missing setting, or is etcd's, so it may be another program's.",
   },
   "tools/cli/cluster/user.ts": {
     "give the new secret": "A program with the old secret is refused.",
@@ -101,6 +101,9 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     OPEN_DEFAULT_NOTICE: "The operator has chosen those rights, or only the nodes' own secret has them.",
   },
   "tools/cli/command.ts": { bareNumber: MILLISECONDS },
+  "tools/cli/export/export.ts": {
+    "import will refuse": "The export is complete, and only the user can rename the key.",
+  },
   "tools/cli/keys/list-start.ts": { "--json": "The key may be right, and only have been deleted since the last page." },
   "tools/cli/lab-grade.ts": {
     "is ignored": "A stray file is no hand-in, and must not stop the grading of the others.",

@@ -9,6 +9,7 @@ import { keyFromBytes } from "../../../kvraft/index.js";
 import { recordsOf } from "../../../tools/cli/export/records.js";
 import { resumingScan } from "../../../tools/cli/survey/reading.js";
 import { kvraft } from "../../harness/process/command-line.js";
+import { EtcdNodes } from "../../harness/process/etcd-nodes.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
 import { shardedStory } from "../../harness/sim/sharded-nodes.js";
 
@@ -277,4 +278,31 @@ test("an import refuses a key that would block a lock, and writes nothing", asyn
   const { code, err } = await run(["import", file]);
   expect([code === 0, err]).toEqual([false, expect.stringMatching(/line 2.*would block a lock or a job; rename it/)]);
   expect((await clerk.list("")).entries).toEqual([]);
+});
+
+test("an export names each key that an import will refuse, and no other", { tags: "slow" }, async () => {
+  const cluster = await EtcdNodes.start(1);
+  const node = cluster.nodes.node(1);
+  // Only etcd's API accepts such keys.
+  for (const key of ["every/report/state", "locks/door", "locks/door/state"]) {
+    const body = JSON.stringify({ key: btoa(key), value: btoa("on") });
+    await fetch(`${cluster.url(1)}/v3/kv/put`, { method: "POST", body });
+  }
+  await using _held = await node.clerk.lock("gate");
+
+  const file = join(scratch(), "keys.jsonl");
+  const { code, err } = await kvraft(["export", file], {
+    KVRAFT_NODES: `127.0.0.1:${cluster.nodes.addresses[0].port}`,
+  });
+  const named = Array.from(
+    err.matchAll(/import will refuse the key "(.*?)".*rename it in the file/g),
+    ([, key]) => key,
+  );
+  expect([code, named]).toEqual([0, ["every/report/state", "locks/door/state"]]);
+
+  writeFileSync(
+    file,
+    named.reduce((text, key) => text.replace(key, `own/${key}`), readFileSync(file, "utf8")),
+  );
+  expect((await kvraft(["import", file, "--data-dir", scratch()])).out).toBe("imported 3 keys\n");
 });

@@ -17,10 +17,11 @@ import {
   setting,
   timeOfDay,
   visible,
+  visibleJson,
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
 import { writeBackupFile, writeBackupOut } from "../backup/files.js";
-import { addCommand, readFlags, type CommandSpec } from "../command.js";
+import { addCommand, readFlags, warn, type CommandSpec } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { reportAs } from "../options.js";
 import { isOfDirectory, storeFlags, withStore, type StoreContext } from "../store-options.js";
@@ -73,7 +74,13 @@ export function exportCommand(program: Command, outside: Outside): void {
         }),
       );
       if (!(await isCompleted(writing))) return Exit.ok;
-      const { summary } = exporter;
+      const { summary, unimportable } = exporter;
+      for (const key of unimportable) {
+        warn(
+          outside,
+          `import will refuse the key ${visibleJson(key)}, which would block a lock or a job; rename it in the file`,
+        );
+      }
       const text = texts["json"] ? JSON.stringify({ file, readable, ...summary }) : describe(summary, file);
       (file === "-" ? outside.err : outside.out)(visible(`${text}\n`));
       return Exit.ok;
@@ -111,6 +118,8 @@ interface DatedEntry extends Pick<Entry, "key" | "value" | "lease" | "ttlMs" | "
 
 class Exporter {
   readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0 };
+  /** The permanent keys in wait queues. They are no holders but data, so they are exported. */
+  readonly unimportable: string[] = [];
   readonly #context: StoreContext;
   readonly #includesLeased: boolean;
   readonly #now: () => number;
@@ -195,6 +204,7 @@ class Exporter {
         return "";
       }
     }
+    if (isLockKey(entry.key)) this.unimportable.push(entry.key);
     summary.keys++;
     return recordLine(entry);
   }
