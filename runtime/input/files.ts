@@ -5,7 +5,7 @@ import { closeSync, fstatSync, readSync } from "node:fs";
 
 import { InvalidArgumentError } from "../errors.js";
 import * as retrying from "../retrying-fs.js";
-import { decodeText } from "./text.js";
+import { decodeText, encodingOf } from "./text.js";
 
 /** The limit on a file that a person writes, such as a configuration, a certificate or a lesson. */
 export const MAX_FILE_BYTES = 4 << 20;
@@ -36,7 +36,16 @@ export function readBytes(path: string, maxBytes = MAX_FILE_BYTES): Buffer {
   }
 }
 
-/** @throws InvalidArgumentError if the file is too large or not text, or the error of the file system. */
-export function readTextFile(path: string): string {
-  return decodeText(readBytes(path));
+/**
+ * If the format has comments, `withoutComments` removes them from a text, and they may then be in any encoding.
+ * @throws InvalidArgumentError if the file is too large or not text, or the error of the file system.
+ */
+export function readTextFile(path: string, withoutComments?: (text: string) => string): string {
+  const bytes = readBytes(path);
+  if (withoutComments === undefined) return decodeText(bytes);
+  // This decoder turns each invalid byte into U+FFFD.
+  const text = new TextDecoder(encodingOf(bytes)).decode(bytes);
+  return ["\0", "\ufffd"].some((mark) => text.includes(mark) && withoutComments(text).includes(mark))
+    ? decodeText(bytes)
+    : text;
 }

@@ -67,8 +67,8 @@ export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name
 export function withFoundCluster(options: ClientSettings): SeedOptions {
   // A misspelling of `nodes` must not end as a cluster that was not found.
   withConfigErrors(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
-  const { secret, secretFile, ...found } = findCluster();
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+  const { secret, secretFile, ...found } = findCluster({ options: given });
   const hasSecret = "secret" in given || "secretFile" in given;
   return { ...found, ...(!hasSecret && { secret, secretFile }), ...given };
 }

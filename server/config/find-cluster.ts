@@ -7,7 +7,14 @@ import { join } from "node:path";
 import { ConfigError, withConfigErrors } from "./error.js";
 import { resolveSeeds, type SeedAddress } from "./seed-addresses.js";
 import { clusterSettings, DEFAULT_DATA_DIR, splitNodes, type ClusterConfig } from "./settings.js";
-import { clusterPart, combine, readConfigFile, refuseMisspeltVariables, type Environment } from "./sources.js";
+import {
+  clusterPart,
+  combine,
+  readConfigFile,
+  refuseMisspeltVariables,
+  type Environment,
+  type RawConfig,
+} from "./sources.js";
 
 /** The client configuration that `kvraft cluster` writes into its data directory. */
 export const CLUSTER_FILE = "cluster.json";
@@ -20,6 +27,8 @@ export interface ClusterSources {
   readonly environment?: Environment;
   /** The command line's unparsed flags by setting path, including `config`. A program has none. */
   readonly flags?: Readonly<Record<string, string>>;
+  /** The options that a program has passed to `connect`. The caller applies them. */
+  readonly options?: RawConfig;
 }
 
 /**
@@ -28,8 +37,7 @@ export interface ClusterSources {
  * directory.
  * @throws ConfigError if a setting is invalid or no cluster is found.
  */
-export function findCluster({ environment = process.env, flags }: ClusterSources = {}): FoundCluster {
-  refuseMisspeltVariables(environment, clusterSettings);
+export function findCluster({ environment = process.env, flags, options }: ClusterSources = {}): FoundCluster {
   const local = join(DEFAULT_DATA_DIR, CLUSTER_FILE);
   const { nodes: inFlag, ...otherFlags } = flags ?? {};
   const typed = inFlag ?? (environment["KVRAFT_NODES"] || undefined);
@@ -40,6 +48,7 @@ export function findCluster({ environment = process.env, flags }: ClusterSources
   const variables = { ...environment, KVRAFT_NODES: undefined };
   const others = combine(clusterSettings, { file, environment: variables, flags: otherFlags });
   const nodes = typed ?? inFile;
+  refuseMisspeltVariables(environment, { ...flags, ...others, nodes, ...options }, clusterSettings);
   if (nodes !== undefined) {
     const source = inFlag !== undefined ? "--nodes: " : typed !== undefined ? "KVRAFT_NODES: " : "";
     return {

@@ -6,12 +6,15 @@ import { readTextFile } from "../../runtime/input/files.js";
 import { ConfigError } from "./error.js";
 import { expandHome, whyUnreadable } from "./typed-files.js";
 
+/** The text around the blocks is a comment, and OpenSSL checks the blocks themselves. */
+const readPemFile = (path: string): string => readTextFile(path, (text) => (text.includes("-----BEGIN ") ? "" : text));
+
 /** Returns the inline value of a setting, or the contents of the file that is given instead. */
 export function textOf<T>(
   name: string,
   value: T | undefined,
   path: string | undefined,
-  read: (path: string) => string = readTextFile,
+  read: (path: string) => string = readPemFile,
 ): T | string | undefined {
   if (path === undefined) return value;
   const field = `${name}File`;

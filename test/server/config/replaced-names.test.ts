@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { resolveReplicaConfig } from "../../../consensus/index.js";
+import { findCluster } from "../../../server/config/find-cluster.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { combine } from "../../../server/config/sources.js";
 import { makeNode } from "../../../server/start.js";
@@ -46,6 +47,13 @@ describe.each([
     expect(await refusalOf(["serve"], { [variableOf(oldFlag)]: "200" })).toContain(
       `did you mean ${variableOf(flag)}? Rename or unset it`,
     );
+    const both = { [variableOf(oldFlag)]: "200", [variableOf(flag)]: "200" };
+    expect(await refusalOf(["serve"], both)).toContain("Rename or unset it");
+  });
+
+  test("but a client's script may use that variable", () => {
+    const environment = { KVRAFT_NODES: "a:1", [variableOf(oldFlag)]: "5s" };
+    expect(findCluster({ environment }).nodes).toHaveLength(1);
   });
 });
 

@@ -15,6 +15,7 @@ import { parseOptions } from "../../../tools/demo/options.js";
 import { randomUserSecret } from "../../../transport/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
+import { Authority } from "../../transport/certificates.js";
 
 const SECRET = "0123456789abcdef";
 const base = { nodes: [{ id: 1, host: "127.0.0.1", port: 1 }], myid: 1 };
@@ -140,6 +141,58 @@ describe("spelling", () => {
     expect(findCluster({ environment }).nodes).toEqual([{ host: "a", port: 1 }]);
   });
 
+  test("a deployment's own variables stop neither a node nor a client", async () => {
+    const own = {
+      KVRAFT_NODE_ID: "web-1",
+      KVRAFT_NODE_1: "web-1",
+      KVRAFT_CLUSTER_SIZE: "3",
+      KVRAFT_SECRET_NAME: "kvraft",
+      KVRAFT_SECRET_ARN: "name-in-a-vault",
+      KVRAFT_ENV_KVRAFT_ALLOW_UNAUTHENTICATED: "true",
+    };
+    expect(findCluster({ environment: { ...own, KVRAFT_NODES: "a:1" } }).nodes).toEqual([{ host: "a", port: 1 }]);
+    // The node gets as far as the check of its id.
+    const { err } = await kvraft(["serve", "--nodes", "1=a:1", "--myid", "2"], own);
+    expect(err).toMatch(/^kvraft: myid must be/m);
+  });
+
+  test.each([
+    ["KVRAFT_CLUSTER_IP", "KVRAFT_CLUSTER_ID", "clusterId"],
+    ["KVRAFT_SECRET_PATH", "KVRAFT_SECRET", "secret"],
+    ["KVRAFT_SECERT", "KVRAFT_SECRET_FILE", "secretFile"],
+  ])("%s is refused only while the setting that it may mean is missing", (slip, variable, name) => {
+    const environment = { KVRAFT_NODES: "a:1", [slip]: "x" };
+    const given = { [name]: "sixteen-bytes-or-more" };
+    expect(() => findCluster({ environment })).toThrow(new RegExp(`^${slip} .* Rename or unset it`));
+    for (const sources of [
+      { environment: { ...environment, [variable]: given[name] } },
+      { environment: { ...environment, KVRAFT_CONFIG: fileWith(JSON.stringify(given)) } },
+      { environment, flags: given },
+      { environment, options: given },
+    ]) {
+      expect(findCluster(sources).nodes).toHaveLength(1);
+    }
+  });
+
+  test.each([
+    ["KVRAFT_DATA", "--data-dir"],
+    ["KVRAFT_DATA_PATH", "--data-dir"],
+    ["KVRAFT_GROUP", "--groups"],
+    ["KVRAFT_CONFIG_FILE", "--config"],
+  ])("a script may pass its own %s to a node as %s", async (variable, flag) => {
+    const value = flag === "--config" ? fileWith("{}") : "a";
+    const serve = (...flags: string[]) =>
+      kvraft(["serve", "--nodes", "1=a:1", "--myid", "2", ...flags], { [variable]: value });
+    expect((await serve()).err).toContain("Rename or unset it");
+    expect((await serve(flag, value)).err).toMatch(/^kvraft: myid must be/m);
+  });
+
+  test("a script may pass its own KVRAFT_GROUP to a client as --group", () => {
+    const environment = { KVRAFT_NODES: "a:1", KVRAFT_GROUP: "a" };
+    expect(() => findCluster({ environment })).toThrow("give a client --group");
+    expect(findCluster({ environment, flags: { group: "a" } }).nodes).toHaveLength(1);
+  });
+
   test("flags may stand before the command", () => {
     const moved = (line: string): string => commandFirst(line.split(" ")).join(" ");
     expect(moved("--json --group get --timeout=1s put k v")).toBe("put --json --group get --timeout=1s k v");
@@ -171,6 +224,18 @@ describe("files", () => {
     for (const blank of marked("\r\n")) {
       expect(() => resolveNode({ ...base, secretFile: fileWith(blank) })).toThrow("names an empty file");
     }
+  });
+
+  test("the comments of a configuration and of a PEM file may be in Latin-1", () => {
+    const inLatin1 = (text: string): string => fileWith(Buffer.from(text, "latin1"));
+    expect(readConfigFile(inLatin1('// Zürich\n{ "myid": /* é */ 1 }'))).toEqual({ myid: 1 });
+
+    const { ca, cert, key } = new Authority("ca").issue("1");
+    const withFile = (text: string) =>
+      resolveNode({ myid: 1, nodes: "a:1", tls: { ca, key, certFile: inLatin1(text) } });
+    expect(withFile(`friendlyName: Zürich\n${cert}`).tls.cert).toContain(cert);
+    expect(() => withFile(cert.replace("\nMI", "\nMü"))).toThrow(/tls\.cert/);
+    expect(() => withFile("Zürich")).toThrow("it is not UTF-8 text");
   });
 
   test("a configuration that is not valid text is refused with the cause", () => {

@@ -84,9 +84,11 @@ const clusterFlags = {
 };
 
 export function clusterCommand(program: Command, outside: Outside): void {
-  addCommand(program, outside, { name: "cluster", flags: clusterFlags }, (texts) =>
-    runCluster(readFlags(clusterFlags, texts), texts["json"] !== undefined, outside),
-  );
+  addCommand(program, outside, { name: "cluster", flags: clusterFlags }, (texts) => {
+    // The nodes inherit the environment. This command always gives them a file with their ids and addresses.
+    refuseMisspeltVariables(outside.environment, { ...texts, config: true, myid: true, nodes: true }, nodeSettings);
+    return runCluster(readFlags(clusterFlags, texts), texts["json"] !== undefined, outside);
+  });
 }
 
 /** Divides the machine's memory among the nodes, unless the user's environment sets their limit. */
@@ -97,8 +99,6 @@ function memoryOfEach(allNodes: number, { environment }: Outside): number | unde
 async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside): Promise<number> {
   const { dataDir, from } = flags;
   const report: Report = (event, text) => outside.out(visible(json ? `${JSON.stringify(event)}\n` : `${text}\n`));
-  // The nodes inherit the environment.
-  refuseMisspeltVariables(outside.environment);
   if (from !== undefined) {
     // Only a copy needs the code of a store in this process.
     const { copyStore } = await import("./copy.js");
