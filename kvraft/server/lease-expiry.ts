@@ -55,6 +55,10 @@ export class LeaseExpiry implements LeaseListener {
     return this.#expiry?.lagMs ?? 0;
   }
 
+  get expiredCount(): number {
+    return this.#expiry?.expiredCount ?? 0;
+  }
+
   /** Whether expiry is so late that a read must check `isOverdue`, and wait for an overdue key to be deleted. */
   get holdsReads(): boolean {
     return this.#expiry?.holdsReads === true;

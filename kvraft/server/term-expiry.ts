@@ -112,6 +112,8 @@ export class TermExpiry {
   #isDowntimeCommitted = false;
   /** Step 3: whether the overdue keys are gone too, so that reads and writes need not wait. */
   isCaughtUp = false;
+  /** The number of leases and TTLs that this term has expired. */
+  expiredCount = 0;
   /** The promise on which calls wait for `isCaughtUp`. Catching up is lazy, and goes on only while this is set. */
   #catchUpWait: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
   /** The machine's total suspended time when this leader last began to count downtime. */
@@ -342,6 +344,7 @@ export class TermExpiry {
       }
     }
 
+    this.expiredCount += expired;
     this.#reportLag(expired);
     if (expired === 0) throttle?.onStalled();
     this.#advance();

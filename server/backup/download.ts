@@ -119,7 +119,7 @@ export class Download {
   open(group: string, format: CaptureFormat = null): Promise<[id: number, opened: Opened]> {
     const token = randomToken(this.#route.runtime);
     this.#capture = { token, group, format };
-    const args = format === null ? [token, group] : [token, group, format];
+    const args = [token, group, format, /* from memory */ false, /* isPatient */ true];
     return this.#askUntilAccepted<Opened>("Open", args, `group "${group}" has no leader`);
   }
 
@@ -177,7 +177,7 @@ export class Download {
     args: readonly unknown[],
     problem: string,
   ): Promise<[id: number, value: T]> {
-    const deadline = new Deadline(this.clock, this.requestTimeoutMs);
+    let deadline = new Deadline(this.clock, this.requestTimeoutMs);
     const refusals = new Refusals();
 
     while (deadline.leftMs() > 0) {
@@ -191,6 +191,10 @@ export class Download {
         if (reply === null) continue;
         if (reply.ok) return [id, reply.value];
         refusals.add(id, reply);
+        if (reply.isProgressing) {
+          deadline = deadline.step();
+          untried.add(id);
+        }
       }
 
       // If half of the nodes or more have lost their files, no leader can be elected, so stop waiting for one.

@@ -3,7 +3,7 @@
 // `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull`
 // returns the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply. The
 // third argument of `Open` is a `CaptureFormat`. If the fourth is true, a node whose files are gone captures its
-// memory, although it does not lead.
+// memory, although it does not lead. If the fifth is true, the client heeds `isProgressing`.
 
 import type { GroupKind } from "./format.js";
 
@@ -69,6 +69,8 @@ export type BackupReply<T> =
       readonly code: string;
       readonly message: string;
       readonly leader: number | null;
+      /** The leader is deleting the expired keys, and will finish. The client asks again, and restarts its timeout. */
+      readonly isProgressing?: true;
       /** If the node's files are gone: the last index in its memory, which `Open` can capture. */
       readonly memoryIndex?: number;
     };

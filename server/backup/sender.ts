@@ -9,7 +9,7 @@
 // "files are gone", and its memory may hold the last copy of the state. A backup may then capture that memory.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, isCount, KvraftError, onAbort, poll } from "../../runtime/index.js";
+import { InvalidArgumentError, isCount, KvraftError, onAbort, getOrMake } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { StateMachineError, type ServiceReplica } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
@@ -19,6 +19,7 @@ import { BusyError, isUser, type Access } from "../users/access.js";
 import { buffersOf, buffersOfPresent, Capture, PIECE_BYTES } from "./capture.js";
 import { BackupError } from "./errors.js";
 import { loadEtcdWriter } from "./etcd-format.js";
+import { ExpiryWait } from "./expiry-wait.js";
 import {
   BACKUP_SERVICE,
   type BackupReply,
@@ -39,8 +40,6 @@ export const IDLE_MS = 120_000;
 export const EVICTABLE_MS = 15_000;
 /** The time for the read barrier, with which the leader confirms that its state is current before a capture. */
 const BARRIER_TIMEOUT_MS = 2000;
-/** How a capture waits for the leader to delete overdue keys. The timeout is below that of the client's attempt. */
-const EXPIRY_WAIT = { intervalMs: 10, timeoutMs: 1000 };
 const MAX_TOKEN_LENGTH = 64;
 const USE_NODES_SECRET = "only a majority can confirm a user, so take the backup with the nodes' secret or certificate";
 /** The name of the operation in audit lines and in refusals. */
@@ -85,6 +84,8 @@ interface CaptureKind {
   readonly format: unknown;
   /** Whether a node whose files are gone may capture its memory, although it does not lead. */
   readonly mayBeBehind: boolean;
+  /** Whether the client waits for as long as a refusal `isProgressing`. */
+  readonly isPatient: boolean;
 }
 
 /** An open capture, and how far the client has pulled it. */
@@ -106,6 +107,8 @@ export class BackupSender {
   readonly #options: SenderOptions;
   /** The open captures, by caller and token, so that no caller can pull or close another's. */
   readonly #transfers = new Map<string, Transfer>();
+  /** The captures that wait for expired keys to be deleted, by term, caller and token. */
+  readonly #expiryWaits = new Map<string, ExpiryWait>();
   #isClosed = false;
 
   constructor(options: SenderOptions) {
@@ -115,9 +118,10 @@ export class BackupSender {
     };
     this.service = makeService(BACKUP_SERVICE, {
       Plan: operatorHandler(() => this.#plan()),
-      Open: operatorHandler(([token, group, format, mayBeBehind], caller) =>
-        this.#open(keyOf(token, caller), group, { format, mayBeBehind: mayBeBehind === true }, caller),
-      ),
+      Open: operatorHandler(([token, group, format, mayBeBehind, isPatient], caller) => {
+        const kind = { format, mayBeBehind: mayBeBehind === true, isPatient: isPatient === true };
+        return this.#open(keyOf(token, caller), group, kind, caller);
+      }),
       Pull: operatorHandler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
       Close: operatorHandler(([token], caller) => this.#release(keyOf(token, caller))),
     });
@@ -172,7 +176,7 @@ export class BackupSender {
   async #open(
     key: string,
     name: unknown,
-    { format, mayBeBehind }: CaptureKind,
+    { format, mayBeBehind, isPatient }: CaptureKind,
     caller: Caller | undefined,
   ): Promise<Opened> {
     const { groups, allGroups = groups, access, config } = this.#options;
@@ -196,28 +200,31 @@ export class BackupSender {
     // A repeated `Open` finds the transfer that the first one began.
     const openTransfer = (): Opened =>
       (this.#transfers.get(key) ?? this.#beginTransfer(key, name as string, group, freeze, isEtcd)).opened;
-    const openAsLeader = async (): Promise<Opened> => {
-      if (store !== undefined) await this.#awaitExpiry(store);
-      return await service.rsm.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS });
-    };
+    // This wait must not hold the queue of operator commands, whose cooldown would delay the next request.
+    if (store !== undefined && !isFromMemory) await this.#awaitExpiry(key, group, store, isPatient);
     // The leader first passes a read barrier. A backup from memory takes the state as it is.
     return access.operate(caller, `${OPERATION} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
-      isFromMemory ? Promise.resolve(service.rsm.access.whenReadable(openTransfer, {})) : openAsLeader(),
+      isFromMemory
+        ? Promise.resolve(service.rsm.access.whenReadable(openTransfer, {}))
+        : service.rsm.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS }),
     );
   }
 
   /**
-   * Waits until the keys that have expired are deleted. If the group cannot write, the backup matters more, and goes
-   * on.
+   * Waits until the keys that had expired at the first `Open` of this term are deleted.
    * @throws BusyError if the leader is still deleting them, so that the client asks again.
    */
-  async #awaitExpiry(kv: NodeShardServer): Promise<void> {
+  async #awaitExpiry(key: string, { raft }: SendingGroup, kv: NodeShardServer, isPatient: boolean): Promise<void> {
     const { clock, config } = this.#options;
-    const beganAt = clock.now();
-    const firstApplied = await kv.read(() => kv.lastApplied, { timeoutMs: BARRIER_TIMEOUT_MS });
-    const hasExpiredAll = await poll(clock, EXPIRY_WAIT, () => kv.hasExpiredAll(clock.now() - beganAt));
-    if (hasExpiredAll === true || kv.lastApplied === firstApplied) return;
-    throw new BusyError(`node ${config.myid} is still deleting keys that have expired; try again in a moment`);
+    const waits = this.#expiryWaits;
+    // Forget the waits of clients that are gone.
+    for (const [each, { appliedAtMs }] of waits) if (clock.now() - appliedAtMs > IDLE_MS) waits.delete(each);
+
+    const id = await kv.read(() => `${raft.getState().term} ${key}`, { timeoutMs: BARRIER_TIMEOUT_MS });
+    const outcome = await getOrMake(waits, id, () => new ExpiryWait(kv, clock)).next(isPatient);
+    if (outcome === "over") return void waits.delete(id);
+    const error = new BusyError(`node ${config.myid} is still deleting keys that have expired; try again in a moment`);
+    throw Object.assign(error, { isProgressing: outcome === "progressing" });
   }
 
   async #etcdFreezer(name: string, { kv }: SendingGroup): Promise<Freezer> {
@@ -322,8 +329,18 @@ export class BackupSender {
  * Returns the reply to a failed request. If it was about a group, the reply tells the client where else to try: at the
  * leader, or in this node's memory, which has applied the log up to `memoryIndex`.
  */
-function refusalOf({ code, message }: KvraftError, group: SendingGroup | undefined): BackupReply<never> {
-  const reply = { ok: false, code, message, leader: group?.leader ?? null } as const;
+function refusalOf(
+  error: KvraftError & { isProgressing?: boolean },
+  group: SendingGroup | undefined,
+): BackupReply<never> {
+  const { code, message, isProgressing } = error;
+  const reply = {
+    ok: false,
+    code,
+    message,
+    leader: group?.leader ?? null,
+    ...(isProgressing && { isProgressing }),
+  } as const;
   if (group === undefined || !mayBackUpFromMemory(group)) return reply;
   return { ...reply, memoryIndex: group.service.lastApplied };
 }

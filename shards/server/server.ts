@@ -133,10 +133,13 @@ export class NodeShardServer extends NodeKVServer implements ShardServer {
     return this.#shardHost.servePeers(peers);
   }
 
-  /** @internal See `StoreHost.hasExpiredAll`. It asks every host, because asking is what makes a new leader begin. */
-  hasExpiredAll(agoMs: number): boolean {
-    const ofShards = this.#hostsOfShards().map((host) => host.hasExpiredAll(agoMs));
-    return this.host.hasExpiredAll(agoMs) && !ofShards.includes(false);
+  /**
+   * @internal Returns null if every host `hasExpiredAll`, and otherwise how many leases the late hosts have expired. It
+   * asks every host, because asking is what makes a new leader begin.
+   */
+  expiryProgress(agoMs: number): number | null {
+    const late = [...this.#hostsOfShards(), this.host].filter((host) => !host.hasExpiredAll(agoMs));
+    return late.length === 0 ? null : late.reduce((sum, { expiry }) => sum + expiry.expiredCount, 0);
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */

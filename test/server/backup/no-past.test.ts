@@ -10,6 +10,7 @@ import { SimDisk, simulate } from "../../../sim/index.js";
 import { scratch } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { shardedStory } from "../../harness/sim/sharded-nodes.js";
+import { withCluster } from "../simulated/slow-cluster.js";
 
 /** Leaves values with "gone" in the history, and among the results that the Clerk's session remembers. */
 async function writePast(kv, folder = "t") {
@@ -60,6 +61,26 @@ test("a backup lacks the keys that expired while the store was closed", () =>
 
     await using kv = await openStore({ runtime, dataDir: "/data", disk: disk.mount() });
     expect(wordsIn(await bytesOf(kv.backup()))).toEqual(["live"]);
+  }));
+
+test("a backup waits for a mass expiry on slow disks, although that outlasts its timeout", () =>
+  withCluster({}, async ({ client, clock, slowDown }) => {
+    const put = (count: number, prefix: string, value: string, ttlOf: (i: number) => number) =>
+      Promise.all(Array.from({ length: count }, (_, i) => client.clerk.put(prefix + i, value, { ttlMs: ttlOf(i) })));
+    // These keys keep becoming due for ten minutes, and must not prolong the wait.
+    await put(1200, "later/", "live", (i) => 15_000 + 500 * i);
+    await put(10_000, "mass/", "gone", () => 10_000);
+    slowDown(2000, 1, 2, 3);
+    await clock.sleep(10_000);
+    expect(wordsIn(await bytesOf(client.backup({ requestTimeoutMs: 1500, timeoutMs: 300_000 })))).toEqual(["live"]);
+  }));
+
+test("a leader that cannot write saves the keys that it cannot expire", () =>
+  withCluster({}, async ({ cluster, client, clock }) => {
+    await client.clerk.put("session", "gone", { ttlMs: 1000 });
+    for (const id of cluster.ids) cluster.machine(id).timing.hungUntil = clock.now() + 30_000;
+    await clock.sleep(2000);
+    expect(wordsIn(await bytesOf(client.backup({ requestTimeoutMs: 1500 })))).toEqual(["gone"]);
   }));
 
 test(

@@ -304,7 +304,8 @@ describe("if no node accepts to open a group", () => {
     story(async (cluster) => {
       const asked: unknown[] = [];
       const backup = backupWith(cluster, (id, [, ...args]) => {
-        if (args.length > 2) asked.push([id, ...args]);
+        const [, , isFromMemory] = args;
+        if (isFromMemory) asked.push([id, ...args]);
         return refusal("NOT_LEADER", "not the leader", { 1: 5, 2: 9 }[id]);
       });
       await expect(backup).rejects.toThrow("no node has sent its memory");
