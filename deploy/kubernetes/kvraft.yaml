@@ -73,6 +73,8 @@ spec:
         prometheus.io/port: "8001"
     spec:
       automountServiceAccountToken: false
+      # Otherwise a Service such as kvraft-http would replace the image's KVRAFT_HTTP_PORT.
+      enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

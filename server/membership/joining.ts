@@ -209,7 +209,7 @@ export class Joining {
     // No member has answered. An intact founder goes on, because all founders may be new. Any other node has to wait.
     if (view === null) {
       if (!needsListing(state) && !identity.isDamaged) return { peers: founders, instanceId: null };
-      this.#logOnce("info", "waiting for a member of the cluster to answer");
+      this.#logOnce("info", "waiting for a member of the cluster to answer; a new cluster begins only without join");
       return null;
     }
 

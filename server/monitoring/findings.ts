@@ -15,7 +15,7 @@ import { overviewOf } from "./member-overview.js";
 import { describeMove, movesOf, type Move } from "./moved-nodes.js";
 import { describeSplit, SPLIT_ADVICE } from "../protocol/split.js";
 import { DIFFERS_AGAIN } from "../protocol/comparison.js";
-import { describeFounding, FOUNDING_ADVICE } from "../protocol/founding.js";
+import { describeFounding, FOUNDING_ADVICE, JOIN_ADVICE } from "../protocol/founding.js";
 import { allGroups, DISK_IS_FULL, LAST_COPY, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { MOVE_COPIES } from "../space/shared-blocks.js";
@@ -44,7 +44,10 @@ export function findingsOf(health: Health): Finding[] {
   if (isMemoryLastCopy(health)) return [...rescueFindings(health), ...split];
 
   // All other problems follow from this one, and their remedies are for a cluster that exists.
-  const { awaitedFounders } = overviewOf(health);
+  const { awaitedFounders, areAllJoining } = overviewOf(health);
+  if (areAllJoining) {
+    return [{ severity: "error", text: "every node waits to join a cluster, so none begins one", advice: JOIN_ADVICE }];
+  }
   if (awaitedFounders !== undefined) {
     const silent = nodeErrors(health, true, []).filter(({ node }) => awaitedFounders.includes(node as number));
     const text = describeFounding(awaitedFounders);

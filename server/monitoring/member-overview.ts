@@ -49,6 +49,8 @@ export interface MemberOverview {
   readonly isSplit?: true;
   /** Present while the cluster cannot begin, because the nodes with these ids have not answered the others. */
   readonly awaitedFounders?: readonly number[];
+  /** @internal Present while every node waits to be added, so that none begins the cluster. */
+  readonly areAllJoining?: true;
   /** Whether every group has a leader. */
   readonly hasLeader?: boolean;
   /**
@@ -122,6 +124,7 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
     ...(isDueToStateMachines && { stoppedGroups: withoutMajority.map(({ name }) => name) }),
     ...(samples.some(({ status }) => status?.split !== undefined) && { isSplit: true }),
     ...(awaitedFounders.length > 0 && { awaitedFounders }),
+    ...(areAllJoining(samples) && { areAllJoining: true }),
     hasLeader: views.length > 0 && leaderless.length === 0,
     failuresTolerated,
     warnings: loneFounderWarnings(samples),
@@ -132,6 +135,15 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
 function awaitedFoundersOf(samples: readonly Sample[]): number[] {
   if (samples.some(({ status }) => status?.isAdmitted)) return [];
   return [...new Set(samples.flatMap(({ status }) => status?.awaitedFounders ?? []))].sort((a, b) => a - b);
+}
+
+/** Whether all nodes have answered, including each one's peers, and all are empty and wait to be added. */
+function areAllJoining(samples: readonly Sample[]): boolean {
+  const isJoining = ({ status }: Sample): boolean =>
+    (status?.memberState === "waiting" || status?.memberState === "rejoining") &&
+    !status.isDamaged &&
+    status.peers.every((peer) => samples.some(({ id }) => id === peer.id));
+  return samples.length > 0 && samples.every(isJoining);
 }
 
 /** Returns the groups that a node leads, without the system group, whose name is `USERS_GROUP`. */

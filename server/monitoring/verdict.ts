@@ -9,7 +9,7 @@ export function verdictOf(overview: MemberOverview): string {
   const { failuresTolerated: spare, hasMajority, hasLeader, stoppedGroups } = overview;
   if (stoppedGroups !== undefined) return `the state machine of group ${stoppedGroups.join(", ")} has stopped`;
   if (overview.isSplit) return "the cluster is split by a restore";
-  if (overview.awaitedFounders !== undefined) return "the cluster has not begun";
+  if (overview.awaitedFounders !== undefined || overview.areAllJoining) return "the cluster has not begun";
   if (!hasMajority) return "there is no majority; start more of the voters";
   return hasLeader === false ? "there is no leader yet" : `${spare} more ${spare === 1 ? "voter" : "voters"} may fail`;
 }

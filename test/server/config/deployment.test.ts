@@ -46,6 +46,12 @@ describe("settings", () => {
     expect(combine(nodeSettings, { environment })).toEqual({});
   });
 
+  test.each(["kvraft", "backup"])("no Service replaces a variable of the image in %s.yaml", (name) => {
+    expect(readText(`deploy/kubernetes/${name}.yaml`)).toMatch(
+      /^( +)automountService.*\n(\1#.*\n)?\1enableServiceLinks: false$/m,
+    );
+  });
+
   test("a port that a person has set is read or reported", () => {
     expect(unknownVariables({ KVRAFT_PORT: "7001" })).toHaveLength(1);
     expect(combine(nodeSettings, { environment: { KVRAFT_HTTP_PORT: "80" } })).toEqual({ httpPort: 80 });

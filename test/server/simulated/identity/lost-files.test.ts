@@ -124,7 +124,7 @@ describe("replaceLostData", () => {
         await cluster.start(1);
         await cluster.connect().clerk.put("k", "v");
         cluster.crash(1);
-        await expect(refused()).rejects.toThrow(/there is no other node to copy from; restore/);
+        await expect(refused()).rejects.toThrow(/there is no other node to copy from, so remove this setting/);
         await cluster.start(1);
         expect(await cluster.connect().clerk.get("k")).toBe("v");
       },

@@ -4,6 +4,8 @@ import { expect, test } from "vitest";
 
 import { findingsOf } from "../../../../server/monitoring/findings.js";
 import { healthOf } from "../../../../server/monitoring/health.js";
+import { overviewOf } from "../../../../server/monitoring/member-overview.js";
+import { verdictOf } from "../../../../server/monitoring/verdict.js";
 import { kvOf, nodeStory, withNodes } from "../../../harness/sim/node-story.js";
 
 const FAILURES = ["kv", "users"].map((group) => ({ id: 2, group, error: { code: "DATA_LOST" } }));
@@ -89,5 +91,53 @@ test(
     for (const id of [2, 3]) cluster.crash(id);
     for (const id of [2, 3]) await cluster.start(id);
     expect(await clerk.get("k")).toBe("a");
+  }),
+);
+
+test("a cluster begins without the node that comes later, as the advice says", () =>
+  withNodes(async (cluster) => {
+    for (const id of [1, 2]) await cluster.start(id);
+    await cluster.until(() => cluster.node(1).status().awaitedFounders?.join() === "3");
+    const [{ advice }] = findingsOf(healthOf(await cluster.connect().status()));
+    expect(advice).toContain("leave the missing nodes out, start on new data directories");
+
+    for (const id of [1, 2]) cluster.crash(id);
+    const nodes = [1, 2].map((id) => cluster.addressOf(id));
+    for (const id of [1, 2]) await cluster.start(id, { nodes, dataDir: "/new" });
+    const client = cluster.connect({ nodes });
+    await client.clerk.put("k", "v", { timeoutMs: 20_000 });
+    await cluster.start(3, { join: true });
+    await client.members.add(cluster.addressOf(3));
+    expect((await client.members.list()).failuresTolerated).toBe(1);
+  }));
+
+test.for([false, true])(
+  "a first start with join is told to drop that setting (replaceLostData: %s)",
+  (replaceLostData) =>
+    withNodes(async (cluster) => {
+      for (const id of cluster.ids) await cluster.start(id, { join: true, replaceLostData });
+      await cluster.runtime.clock.sleep(5000);
+      const health = healthOf(await cluster.connect().status());
+      expect(findingsOf(health)).toMatchObject([
+        { advice: expect.stringMatching(/first start.* without join .*KVRAFT_JOIN/) },
+      ]);
+      expect(verdictOf(overviewOf(health))).toBe("the cluster has not begun");
+
+      for (const id of cluster.ids) cluster.crash(id);
+      for (const id of cluster.ids) await cluster.start(id, { replaceLostData });
+      await cluster.connect().clerk.put("k", "v", { timeoutMs: 20_000 });
+    }),
+);
+
+test(
+  "a node that waits to join a cluster that is down is not told to begin one",
+  nodeStory(async (cluster) => {
+    for (const id of cluster.ids) cluster.crash(id);
+    await cluster.start(3, { dataDir: "/new", join: true });
+    await cluster.runtime.clock.sleep(5000);
+    const samples = await cluster.connect().status();
+    for (const asked of [samples, samples.filter(({ id }) => id === 3)]) {
+      expect(JSON.stringify(findingsOf(healthOf(asked)))).not.toContain("without join");
+    }
   }),
 );
