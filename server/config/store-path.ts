@@ -19,7 +19,9 @@ export function checkStorePath(dataDir: string, warn: (message: string) => void)
   if (problem === undefined) return;
 
   const ownDirectory = join(resolve(dataDir), "node-1");
-  if (!existsSync(ownDirectory)) throw new ConfigError("dataDir", problem);
+  if (!existsSync(ownDirectory)) {
+    throw new ConfigError("dataDir", `${problem}. To use this path anyway, first create the folder ${ownDirectory}`);
+  }
   if (!holdsNodeLog(ownDirectory) || warnedOf.has(ownDirectory)) return;
   warnedOf.add(ownDirectory);
   warn(problem);

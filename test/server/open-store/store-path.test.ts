@@ -24,6 +24,14 @@ describe.each([
     expect(readdirSync(root)).toEqual([]);
   });
 
+  test("is created on purpose as the error says", async () => {
+    const dataDir = join(scratch(), path);
+    const { message } = await openStore({ dataDir, shared }).catch((error) => error);
+    mkdirSync(/first create the folder (.*)$/.exec(message)[1], { recursive: true });
+    await using kv = await openStore({ dataDir, shared });
+    expect(await kv.increment("visits")).toBe(1);
+  });
+
   test("opens with one warning if it exists", async () => {
     const source = scratch();
     const dataDir = join(scratch(), path);
@@ -43,6 +51,11 @@ describe.each([
 
 test("a store beside the output is created", async () => {
   await using kv = await openStore({ dataDir: join(scratch(), ".next", "..", "my.next") });
+  expect(await kv.increment("visits")).toBe(1);
+});
+
+test.each([undefined, "data"])("a program whose directory is optional (%s) leaves the option out", async (name) => {
+  await using kv = await openStore({ ...(name && { dataDir: join(scratch(), name) }) });
   expect(await kv.increment("visits")).toBe(1);
 });
 

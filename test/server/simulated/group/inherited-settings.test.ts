@@ -58,3 +58,22 @@ test.for([Settings, WithSize])("a group obeys the getters and methods of $name",
     { nodes: 1 },
   ),
 );
+
+test("the class may have fields of its own, unless one resembles a setting", () =>
+  withNodes(
+    async (net) => {
+      class Policy {
+        limit = 5;
+        isCommand = (value: number) => value <= this.limit;
+      }
+      const start = (sum: object) => net.start(1, { stateMachines: { sum: new Sum() }, groupSettings: { sum } });
+      await expect(start(Object.assign(new Policy(), { isQeury: () => false }))).rejects.toThrow(
+        "did you mean isQuery?",
+      );
+      await expect(start({ limit: 5 })).rejects.toThrow("has no option limit");
+      const client = (await start(new Policy())).rsm("sum");
+      expect(await client.submit(5)).toBe(5);
+      await expect(client.submit(6)).rejects.toThrow();
+    },
+    { nodes: 1 },
+  ));

@@ -67,3 +67,34 @@ test("an async isCommand or isQuery admits nothing", () =>
     },
     { nodes: 1 },
   ));
+
+test("a machine without state serves several groups and starts as copies", () =>
+  withNodes(
+    async (net) => {
+      const echo = { apply: (command) => command, snapshot, restore };
+      for (let start = 0; start < 2; start++) {
+        const node = await net.start(1, { stateMachines: { a: { ...echo }, b: { ...echo } } });
+        expect(await node.rsm("b").submit(start)).toBe(start);
+        net.crash(1);
+      }
+    },
+    { nodes: 1 },
+  ));
+
+test("nodes share the settings of a group that only some run, by leaving its entry undefined", () =>
+  withNodes(async (net) => {
+    const node = await net.start(1, { stateMachines: { sum: new Sum() }, groupSettings: { audit: undefined } });
+    expect(node.status().groups).not.toHaveProperty("audit");
+  }));
+
+test("a check may return any true value, but no promise of a library", () =>
+  withNodes(
+    async (net) => {
+      // oxlint-disable-next-line unicorn/no-thenable
+      const isCommand = (value: number) => (value === 1 ? /1/.exec("1") : { then: (resolve) => resolve(false) });
+      const node = await net.start(1, { stateMachines: { sum: new Sum() }, groupSettings: { sum: { isCommand } } });
+      expect(await node.rsm("sum").submit(1)).toBe(1);
+      await expect(node.rsm("sum").submit(2)).rejects.toThrow("isCommand has returned a promise");
+    },
+    { nodes: 1 },
+  ));
