@@ -1,6 +1,7 @@
 // Keeps a node from opening a port without the credentials that it had at its last start, which node.json records. The
 // users and their rights are in the data, but only a secret or TLS enforces them. So one forgotten flag would open
-// every key.
+// every key. A backup does not say which kind its cluster had, so a node that is restored with restricted users takes
+// either.
 
 import { DiskFullError } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
@@ -15,11 +16,12 @@ const SETTINGS: Readonly<Record<CredentialKind, string>> = {
 
 type Parts = Pick<NodeParts, "config" | "identity" | "logger">;
 
-/** Returns the recorded credentials that the settings lack, and do not drop on purpose. */
-function omitted({ config, identity }: Parts): CredentialKind[] {
-  const accountedFor = [...credentialKindsOf(config), ...(config.dropCredentials ?? [])];
-  return identity.credentials.filter((kind) => !accountedFor.includes(kind));
+/** Whether the settings neither have this kind of credentials, nor drop it on purpose. */
+function isOmitted(kind: CredentialKind, { config }: Parts): boolean {
+  return config[kind] === undefined && config.dropCredentials?.includes(kind) !== true;
 }
+
+const omitted = (parts: Parts): CredentialKind[] => parts.identity.credentials.filter((kind) => isOmitted(kind, parts));
 
 /** Call it before a port opens. @throws ConfigError if the node lacks credentials that it has had. */
 export function checkPastCredentials(parts: Parts): void {
@@ -30,6 +32,15 @@ export function checkPastCredentials(parts: Parts): void {
     throw new ConfigError(
       "dropCredentials",
       `dropCredentials names ${kept}, which is still set; remove one of the two`,
+    );
+  }
+
+  if (identity.awaitsCredentials && isOmitted("secret", parts) && isOmitted("tls", parts)) {
+    throw new ConfigError(
+      "secret",
+      `${identity.directory} was restored with users whose rights are restricted, and only a secret or TLS enforces that; ` +
+        `set ${SETTINGS.secret} or ${SETTINGS.tls}. ` +
+        "To open every key to every caller, start this node once with --drop-credentials secret",
     );
   }
 
@@ -50,7 +61,7 @@ export async function recordCredentials(parts: Parts): Promise<void> {
   const { config, identity, logger } = parts;
   // `etcdTls` stays recorded while the node runs without an etcd port.
   const kinds = [...credentialKindsOf(config), ...omitted(parts)];
-  if (String(kinds) === String(identity.credentials)) return;
+  if (!identity.awaitsCredentials && String(kinds) === String(identity.credentials)) return;
   try {
     await identity.recordCredentials(kinds);
   } catch (err) {

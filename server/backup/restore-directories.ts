@@ -183,8 +183,13 @@ async function fill(
 
   // 2. Write the logs of all groups.
   const ends: LogEnds = new Map();
+  // The clusters of a sharded store share their users, although a group's copy of them may lag.
+  let hasRestrictedUsers = false;
   for (const cluster of clusters) {
-    for (const load of cluster.groups) await writeToAll({ ...cluster, ...context }, load, ends);
+    for (const load of cluster.groups) {
+      const isRestricted = await writeToAll({ ...cluster, ...context }, load, ends);
+      hasRestrictedUsers ||= isRestricted;
+    }
   }
 
   // 3. Write the real node.json files, which let the nodes start.
@@ -193,7 +198,8 @@ async function fill(
     const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
     for (const myid of ids) {
       const directory = nodeDirectory(dataDir, myid);
-      await writeRestoredIdentity(directory, { ...cluster, myid, members, ends: ends.get(directory) ?? {} }, disk);
+      const node = { ...cluster, myid, members, ends: ends.get(directory) ?? {} };
+      await writeRestoredIdentity(directory, { ...node, ...(hasRestrictedUsers && { hasRestrictedUsers }) }, disk);
     }
   }
 }
@@ -213,8 +219,8 @@ async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string)
 /** A cluster to write, together with the disk and the runtime to write it with. */
 type WriteTarget = NewCluster & WriteContext;
 
-/** Loads one group, and writes it into the directory of every node of the cluster. */
-async function writeToAll(target: WriteTarget, load: () => Promise<FirstState>, ends: LogEnds): Promise<void> {
+/** Loads one group, and writes it into the directory of every node. Resolves to its `hasRestrictedUsers`. */
+async function writeToAll(target: WriteTarget, load: () => Promise<FirstState>, ends: LogEnds): Promise<boolean> {
   target.checkCancelled();
   const group = await load();
   for (const [nodeIndex, path] of directoriesOf(target).entries()) {
@@ -223,6 +229,7 @@ async function writeToAll(target: WriteTarget, load: () => Promise<FirstState>, 
     };
     await writeGroup(target, joinPath(path, group.name), group, nodeIndex, noteClosedEnd);
   }
+  return group.hasRestrictedUsers === true;
 }
 
 /** Joins the small pieces of a snapshot, because each write may cost a sync. An asynchronous one is joined already. */

@@ -30,6 +30,8 @@ export interface FirstState {
   readonly snapshot: (nodeIndex: number) => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
   /** The entries after the snapshot. Their terms never fall. */
   readonly entries: readonly BackupEntry[];
+  /** Only the system group has it; see `UserStore.isRestricted`. */
+  readonly hasRestrictedUsers?: boolean;
 }
 
 const FIRST_TERM = 1;
@@ -170,12 +172,12 @@ export async function replaySystem(
 ): Promise<{ state: FirstState; users: string[] }> {
   const system = new SystemState();
   const sessions = await replay(group, new Sessions(system));
-  const users = unlessMalformed(group.name, () => {
+  const [users, hasRestrictedUsers] = unlessMalformed(group.name, () => {
     system.forgetMembers();
     if (closesDefault) system.closeDefault();
-    return system.list().map(({ name }) => name);
+    return [system.list().map(({ name }) => name), system.isRestricted] as const;
   });
-  return { state: compacted(positionOf(group), sessions, () => system.snapshot()), users };
+  return { state: { ...compacted(positionOf(group), sessions, () => system.snapshot()), hasRestrictedUsers }, users };
 }
 
 /**

@@ -75,12 +75,22 @@ export interface Content extends StoredState {
   readonly damaged?: readonly string[];
   /** The address of the restored cluster to which this node has given way; see ../membership/succession.ts. */
   readonly successor?: string | undefined;
+  /** The floor of that restore, by which the operator names it. Release 0.14.0 records none, which counts as 0. */
+  readonly successorFloor?: number | undefined;
   /** The floor of the latest restore that this node has seen while its own cluster had a leader. */
   readonly outlivedFloor?: number;
   /** The kinds of credentials with which the node has last opened its ports; see ../assembly/past-credentials.ts. */
   readonly credentials?: readonly CredentialKind[];
+  /** Set by a restore whose users may not all use every key. It counts only until `credentials` is recorded. */
+  readonly hasRestrictedUsers?: true;
   /** Releases before 0.13.0 keep this field, but neither read nor update it. */
   readonly etcdUrls?: EtcdUrls;
+}
+
+/** A restored cluster to which a node has given way. */
+export interface Successor {
+  readonly address: string;
+  readonly floor: number;
 }
 
 /** The last known URLs at which the other members serve `group` through etcd's API, by node id. */

@@ -32,7 +32,7 @@ import {
   witnessIn,
   write,
 } from "./identity-file.js";
-import type { Content, EtcdUrls, StoredContent } from "./identity-file.js";
+import type { Content, EtcdUrls, StoredContent, Successor } from "./identity-file.js";
 
 export { WrongDirectoryError } from "./identity-file.js";
 
@@ -299,13 +299,15 @@ export class Identity {
   }
 
   /** @internal See `Content.successor`. */
-  get successor(): string | undefined {
-    return this.#content.successor;
+  get successor(): Successor | undefined {
+    const { successor: address, successorFloor: floor = 0 } = this.#content;
+    return address === undefined ? undefined : { address, floor };
   }
 
   /** @internal @throws as `advance` */
-  recordSuccessor(successor: string | undefined): Promise<void> {
-    return this.#enqueue(() => this.#update({ ...this.#content, successor }));
+  recordSuccessor(found: Successor | undefined): Promise<void> {
+    const fields = { successor: found?.address, successorFloor: found?.floor };
+    return this.#enqueue(() => this.#update({ ...this.#content, ...fields }));
   }
 
   /** @internal See `Content.outlivedFloor`. */
@@ -321,6 +323,11 @@ export class Identity {
   /** @internal See `Content.credentials`. */
   get credentials(): readonly CredentialKind[] {
     return this.#content.credentials ?? [];
+  }
+
+  /** @internal Whether the node was restored with restricted users, and has not opened its ports since. */
+  get awaitsCredentials(): boolean {
+    return this.#content.hasRestrictedUsers === true && this.#content.credentials === undefined;
   }
 
   /** @internal @throws as `advance` */

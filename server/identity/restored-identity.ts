@@ -15,6 +15,7 @@ export interface RestoredNode {
   readonly clusterIdentity?: string;
   /** The address of each node, by id. */
   readonly addresses?: Readonly<Record<string, string>>;
+  readonly hasRestrictedUsers?: true;
   readonly engine: string;
   readonly myid: number;
   /** All nodes, this one included. */

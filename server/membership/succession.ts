@@ -10,11 +10,13 @@
 //   node.json records that, so a live cluster can restart beside a copy.
 //
 // Until it has looked, a node neither asks for votes nor grants them, because a leader would be such a sign. The
-// refusal is recorded in node.json too, and so holds while the successor is down.
+// refusal is recorded in node.json too, and so holds while the successor is down. A rehearsal that ran while the whole
+// cluster was stopped meets all these conditions, so the operator can clear the refusal with `ignoreRestore`.
 
 import { KvraftError, poll, shell } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
 import type { ElectionRole } from "../identity/admission.js";
+import type { Successor } from "../identity/identity-file.js";
 import type { Identity } from "../identity/identity.js";
 import type { Peers } from "../peers/peers.js";
 import { askContacts, type Report } from "../peers/reports.js";
@@ -75,10 +77,10 @@ export class Succession {
       const mayFindSuccessor = peers.refusing.length > 0;
       const successor = mayFindSuccessor ? await this.#findSuccessor(signal) : null;
       if (successor !== null) {
-        const address = addressText(successor.node);
+        const found = { address: addressText(successor.node), floor: floorOf(successor.instanceId) };
         // A full disk only keeps the refusal from outlasting this process.
-        await tryPersist(() => identity.recordSuccessor(address));
-        throw restoredError(identity, address);
+        await tryPersist(() => identity.recordSuccessor(found));
+        throw restoredError(identity, found);
       }
       await clock.sleep(mayFindSuccessor ? CHECK_MS : STARTING_MS, signal);
     }
@@ -116,14 +118,17 @@ export class Succession {
 
 /**
  * Refuses the start of a node that has given way to a successor, unless its own side has a leader without it. Then the
- * node was only cut off from a live cluster.
+ * node was only cut off from a live cluster. `ignoredFloor` names one restore, so a setting that is left in place
+ * excuses no later one.
  * @throws KvraftError (CLUSTER_RESTORED)
  */
-export async function refuseIfSucceeded(identity: Identity, peers: Peers): Promise<void> {
+export async function refuseIfSucceeded(identity: Identity, peers: Peers, ignoredFloor?: number): Promise<void> {
   const { successor } = identity;
   if (successor === undefined) return;
-  const reports = await ownSideOf(identity, peers);
-  if (!reports.some(({ hasLeader, isLeading }) => hasLeader ?? isLeading)) throw restoredError(identity, successor);
+  if (successor.floor !== ignoredFloor) {
+    const reports = await ownSideOf(identity, peers);
+    if (!reports.some(({ hasLeader, isLeading }) => hasLeader ?? isLeading)) throw restoredError(identity, successor);
+  }
   await identity.recordSuccessor(undefined);
 }
 
@@ -141,12 +146,14 @@ async function ownSideOf({ instanceId }: Identity, peers: Peers): Promise<Report
   return (await askContacts(peers)).reports.filter((report) => report.instanceId === instanceId);
 }
 
-function restoredError({ directory }: Identity, address: string): KvraftError {
+function restoredError({ directory }: Identity, { address, floor }: Successor): KvraftError {
   return new KvraftError(
     "CLUSTER_RESTORED",
     `${directory} is from before a restore of this cluster, which has answered at ${address}, so this node must not serve. ` +
       `Delete nothing: "${shell`kvraft backup old-side.backup --from-dir ${directory}`}" saves its data. ` +
       "To use this machine in the restored cluster, move the directory aside, and start the node with --join. " +
-      'To go back to these data, restore that backup, as "Old nodes have returned" in docs/operate/recovery.md says',
+      `If that restore was only a rehearsal, stop it for good, and start this node with --ignore-restore ${floor}; ` +
+      "if programs have used it, that loses their writes and lowers fencing tokens, and if it runs again, both sides serve. " +
+      'See "Old nodes have returned" in docs/operate/recovery.md',
   );
 }

@@ -162,6 +162,12 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
     return isDefaultOpen(this.#users.size, this.find(DEFAULT_USER));
   }
 
+  /** Whether some user, or a caller that names none, may not read and write every key. */
+  get isRestricted(): boolean {
+    const hasAllKeys = ({ read, write }: UserRecord): boolean => read.includes("") && write.includes("");
+    return !this.#users.has(DEFAULT_USER) || !this.list().every(hasAllKeys);
+  }
+
   /** Takes all rights from the default user, unless it has been removed. Only a restore may call this. */
   closeDefault(): void {
     if (this.#users.has(DEFAULT_USER)) this.#users.set(DEFAULT_USER, { ...INITIAL_USER, read: [], write: [] });

@@ -6,9 +6,10 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { decode, encode } from "../../server/identity/identity-file.js";
-import { openStore } from "../../server/index.js";
+import { connect, openStore, restore } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 
 const secret = "the secret of the nodes";
@@ -73,5 +74,51 @@ describe("a node that has had credentials opens no port without them", () => {
     expect(await store.get("starts").finally(() => store.close())).toBe("1");
     expect(await kvraft(["get", "starts", "--data-dir", dataDir])).toMatchObject({ code: 0, out: "1\n" });
     await expect(runWith({})).rejects.toMatchObject({ field: "secret" });
+  });
+});
+
+describe("a node that is restored with restricted users opens no port without credentials", () => {
+  const closeDefault = (users) => users.remove("default");
+  const refusal = { code: "CONFIG", message: expect.stringMatching(/restored with users.*--drop-credentials secret$/) };
+
+  /** Like `oneNode`, for the restore of a cluster with a secret, whose users `change` has set. */
+  async function restored(change: (users) => Promise<unknown>) {
+    const nodes = await TestNodes.start(1, { secret });
+    await using client = connect({ nodes: nodes.addresses, secret, runtime: stallFreeRuntime() });
+    await change(client.users);
+    const node = await oneNode();
+    await restore(client.backup(), { dataDir: node.dataDir, nodes: nodes.addresses });
+    return node;
+  }
+
+  test.each([
+    ["default is removed", closeDefault],
+    ["default may only read", (users) => users.set("default", { read: [""], write: [] })],
+    ["another user has some keys", (users) => users.set("web", { read: ["app/"] })],
+  ])("if %s", async (_, change) => {
+    const { runWith } = await restored(change);
+    for (const settings of [{}, { allowUnauthenticated: true }, etcd, { dropCredentials: ["etcdTls"] }]) {
+      await expect(runWith(settings)).rejects.toMatchObject(refusal);
+    }
+    expect(await runWith({ dropCredentials: ["secret"] })).toBe(1);
+    expect(await runWith({})).toBe(2);
+  });
+
+  test.each([{ secret }, { tls }])("and either kind suffices (%#)", async (settings) => {
+    const { runWith } = await restored(closeDefault);
+    expect(await runWith(settings)).toBe(1);
+    await expect(runWith({})).rejects.toMatchObject({ field: Object.keys(settings)[0] });
+  });
+
+  test("but openStore and --data-dir open its data", async () => {
+    const { dataDir, runWith } = await restored(closeDefault);
+    await (await openStore({ dataDir })).close();
+    expect(await kvraft(["put", "k", "v", "--data-dir", dataDir])).toMatchObject({ code: 0 });
+    await expect(runWith({})).rejects.toMatchObject(refusal);
+  });
+
+  test("but a copy of a cluster in which every user has every key needs none", async () => {
+    const { runWith } = await restored((users) => users.set("web", { read: [""], write: [""] }));
+    expect(await runWith({})).toBe(1);
   });
 });

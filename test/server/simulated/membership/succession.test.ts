@@ -52,6 +52,51 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   );
 
   test(
+    "the error's flag frees a cluster from a rehearsal at a member's address, and from no later restore",
+    story(async (pool, backup) => {
+      /** Runs a restore at node 3's address until nodes 1 and 2 have given way, and then stops all three. */
+      async function rehearse(dataDir: string, settings = {}): Promise<void> {
+        stop(pool, 1, 2, 3);
+        await pool.restore(backup, [3], { engine, dataDir });
+        await pool.connect(3).clerk.put("stock", "rehearsed");
+        pool.net.failures.length = 0;
+        for (const id of [1, 2]) await pool.net.start(id, settings);
+        await pool.net.until(() => failed(pool).length === 2);
+        stop(pool, 1, 2, 3);
+      }
+      await rehearse("/first");
+      await boot(pool, 3);
+      const { message } = await pool.net.start(1).catch((error) => error);
+      const ignoreRestore = Number(/--ignore-restore (\d+); if programs have used it/.exec(message)[1]);
+      await expect(pool.net.start(1, { ignoreRestore: ignoreRestore + 1 })).rejects.toMatchObject(REFUSAL);
+      await pool.net.start(1, { ignoreRestore });
+      expect(await stockAt(pool, 1, 3)).toBe("old");
+      await boot(pool, 2);
+      stop(pool, 3);
+      expect(await stockAt(pool, 1, 2)).toBe("old");
+
+      await rehearse("/second", { ignoreRestore });
+      await expect(pool.net.start(1, { ignoreRestore })).rejects.toMatchObject(REFUSAL);
+    }),
+  );
+
+  test(
+    "a node that ignores a restore gives way again if that still runs",
+    story(async (pool, backup) => {
+      stop(pool, 1, 2, 3);
+      const { revision } = await pool.restore(backup, [1], { engine });
+      await pool.connect(1).clerk.put("stock", "restored");
+      for (const settings of [{}, { ignoreRestore: revision }]) {
+        pool.net.failures.length = 0;
+        await Promise.all([2, 3].map((id) => pool.net.start(id, settings)));
+        await pool.sleep(10_000);
+        expect(failed(pool)).toEqual([2, 3]);
+        stop(pool, 2, 3);
+      }
+    }),
+  );
+
+  test(
     "the lost majority also gives way to a restore with the other engine",
     story(async (pool, backup) => {
       stop(pool, 1, 2, 3);
