@@ -52,6 +52,14 @@ describe("demo: a script", () => {
     ["200 loss of 91%", /line 4: .* 90% at most/],
     ["200 partition S0 | S1 | S1 S2", /line 4: .* S1 is on both sides/],
     ["200 S0 crashed", 'line 4: "S0 crashed" is not understood; did you mean "S0 crashes"?'],
+    ["200 c0 appends x , world", /line 4: .* not understood; a value has letters and digits, or is in double quotes/],
+    ['200 c0 puts x ""', /line 4: .* not understood; a value .* not empty/],
+    ['200 c0 puts x "a\u0007"', /line 4: .* not understood; a value .* control characters/],
+    ["200 c0 gets größe", /line 4: .* not understood; a key has/],
+    ['200 c0 puts x "a;b"', /line 4: .* checks reserve ";"/],
+    ['200 c0 puts x "a~b"', /line 4: .* checks reserve "~"/],
+    ["200 partition S0 | the rest | the rest", /line 4: .* only one side can be "the rest"/],
+    ["200 partition S0 S1 S2 | the rest", /line 4: .* there are no others/],
     ["200 S3 crashes", "line 4: there is no S3; the servers of this script are S0 to S2"],
     ["200 c999999999 reads x", "line 4: there is no c999999999"],
     ["50 S0 crashes", "line 4 is at 50 ms; put it before that at 100 ms"],
@@ -113,12 +121,42 @@ describe("demo: a script", () => {
   test.each([
     ["S0 is cut off", "S0 is cut off from S1 S2 c0"],
     ["S0, c0 are cut off from the others", "S0 c0 are cut off from S1 S2"],
+    ["partition S0 | the rest", "partition S0 | S1 S2 c0"],
+    ["partition the rest|S1 c0 | S0", "partition S2 | S1 c0 | S0"],
+    ["S0 is cut off from the rest", "S0 is cut off from S1 S2 c0"],
+    ['c0 puts x "a1", waiting 300 ms # "b"', "c0 puts x a1, waiting 300 ms"],
     ["S0,S1, S0 crash", "S0 S1 crash"],
     ["c0 puts x 1// a comment", "c0 puts x 1"],
     ["c0 gets /S9//x // a comment", "c0 gets /S9//x"],
     ["S1 no longer hears", "S1 no longer hears S0 S2"],
   ])("%j means %j", (short, long) => {
     expect(parse(`c0 reads x\n${short}`)).toEqual(parse(`c0 reads x\n${long}`));
+  });
+
+  test.each([", world", "two  spaces # // the leader S9 c7", 'a "quote", a \\ and 語'])(
+    "writes the quoted value %j as it is",
+    (value) => {
+      const { plan } = parse(`c0 puts x ${JSON.stringify(value)} # a comment`);
+      expect(plan.clients).toMatchObject([{ operations: [{ kind: "put", key: "x", value }] }]);
+    },
+  );
+
+  test("plays the README's harness, whichever server leads", { tags: "slow" }, async () => {
+    for (const leader of ["S0", "S3"]) {
+      const events = [
+        `100 ${leader} times out`,
+        "c0 puts greeting hello",
+        'c0 appends greeting ", world"',
+        'c0 puts other "the leader"',
+        "partition the leader | the rest",
+        "8s c0 gets greeting",
+        "c0 gets other",
+      ];
+      const { printed, code } = await playText(`servers 5\n${events.join("\n")}`);
+      expect(printed).toMatch(new RegExp(`partition ${leader} \\| (S\\d ){4}c0`));
+      expect(printed).toMatch(/returns get greeting → "hello, world"[^]*returns get other → "the leader"/);
+      expect(code).toBe(0);
+    }
   });
 
   test("gets is printed as a get", async () => {

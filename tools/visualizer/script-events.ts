@@ -2,7 +2,7 @@
 // puts x 1". Each is a sentence pattern (see sentences.ts) that adds to a plan.
 
 import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
-import { AND, CLIENT, KEY, namesIn, numbersOf, sentence, SERVER, SERVERS, WORD } from "./sentences.js";
+import { AND, CLIENT, KEY, namesIn, numbersOf, QUOTED, sentence, SERVER, SERVERS, WORD } from "./sentences.js";
 import type { Cast, Sentence } from "./sentences.js";
 import { MAP_SERVER } from "./sharded-plan.js";
 
@@ -69,6 +69,8 @@ export class Script {
     // The operation is pipelined, so it starts at its scripted time even if the previous one has not returned.
     const operation = { thinkMs: 0, byAbort: false, pipelined: true, ...given };
     this.#operations.push({ client, atMs, operation });
+    const [reserved] = RESERVED.exec(given.value) ?? [];
+    if (reserved !== undefined) return `the simulator's checks reserve "${reserved}"; write a value without it`;
     return this.#cast.genre === "lesson" ? this.#repetitionIn(given.key) : undefined;
   }
 
@@ -107,6 +109,12 @@ export class Script {
 /** The fault injector never drops a larger share of the messages. */
 const MOST_LOSS = 0.9;
 const ACTORS = `([Sc]\\d+(?:${AND}[Sc]\\d+)*)`;
+/** All servers and clients that the sentence does not name. */
+const REST = "the (?:rest|others)";
+const SIDE = `(?:${ACTORS}|${REST})`;
+const VALUE = `(${WORD.replace("(", "(?:")}|${QUOTED})`;
+/** The simulator splits the values that clients read at these characters (../sweep/values.ts). */
+const RESERVED = /[;~]/;
 const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", gets: "get", deletes: "delete" } as const;
 
 /** The events that a lesson can script. */
@@ -129,7 +137,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   // In these two, a missing side means all the others.
   sentence(
     "S0 is cut off from S1 S2",
-    `${ACTORS} (?:is|are) cut off(?: from (?:the others|${ACTORS}))?`,
+    `${ACTORS} (?:is|are) cut off(?: from (?:${REST}|${ACTORS}))?`,
     (named, other?: string) => (script, atMs) => {
       const one = namesIn(named);
       const rest = other === undefined ? script.othersThan(one) : namesIn(other);
@@ -138,7 +146,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   ),
   sentence(
     "S0 no longer hears S1",
-    `${SERVERS} no longer hears?(?: the others| ${SERVERS})?`,
+    `${SERVERS} no longer hears?(?: ${REST}| ${SERVERS})?`,
     (to, from?: string) => (script, atMs) => {
       const senders = from === undefined ? serversAmong(script.othersThan(namesIn(to))) : numbersOf(from);
       const links = senders.flatMap((a) => numbersOf(to).map((b) => [a, b] as const));
@@ -147,11 +155,13 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
     },
   ),
   // These two are written as the demo prints them.
-  sentence(
-    "partition S0 | S1 S2",
-    `partition (${ACTORS}(?: ?\\| ?${ACTORS})+)`,
-    (sides) => (script, atMs) => partition(script, atMs, sides.split("|").map(namesIn)),
-  ),
+  sentence("partition S0 | S1 S2", `partition (${SIDE}(?: ?\\| ?${SIDE})+)`, (text) => (script, atMs) => {
+    // Only "the rest" has no names.
+    const named = text.split("|").map(namesIn);
+    if (named.filter((side) => side.length === 0).length > 1) return 'only one side can be "the rest"';
+    const sides = named.map((side) => (side.length > 0 ? side : script.othersThan(named.flat())));
+    return partition(script, atMs, sides);
+  }),
   sentence("loss of 10%", "loss (?:of )?(\\d+(?:\\.\\d+)?) ?%", (percent) => (script, atMs) => {
     const rate = Number(percent) / 100;
     if (rate > MOST_LOSS) return `the loss can be ${MOST_LOSS * 100}% at most; to drop all messages, use a partition`;
@@ -185,8 +195,8 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   }),
   ...(
     [
-      ["c0 puts x 1", "puts", ` ${WORD}`],
-      ["c0 appends x b", "appends", ` ${WORD}`],
+      ["c0 puts x 1", "puts", ` ${VALUE}`],
+      ["c0 appends x b", "appends", ` ${VALUE}`],
       ["c0 reads x", "reads", "()"],
       ["c0 gets x", "gets", "()"],
       ["c0 deletes x", "deletes", "()"],
@@ -194,7 +204,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   ).map(([form, verb, value]) =>
     // The optional suffix sets a timeout. Without it, the client waits forever.
     sentence(form, `${CLIENT} ${verb} ${KEY}${value}(?:, waiting (\\d+) ms)?`, (client, key, text, timeout) => {
-      const operation = { kind: OPERATION_KINDS[verb], key, value: text, timeoutMs: Number(timeout ?? 0) };
+      const operation = { kind: OPERATION_KINDS[verb], key, value: unquoted(text), timeoutMs: Number(timeout ?? 0) };
       return (script: Script, atMs: number) => script.operate(numberOf(client), atMs, operation);
     }),
   ),
@@ -210,7 +220,11 @@ function partition(script: Script, atMs: number, sides: readonly (readonly strin
   script.begin("links", { kind: "partition", atMs, forMs: 0, groups: sides.map(serversAmong), clients });
   if (sides.some((side) => side.length === 0)) return script.pointless("there are no others");
   const twice = sides.flat().find((name) => sides.filter((side) => side.includes(name)).length > 1);
-  return twice === undefined ? undefined : script.pointless(`${twice} is on both sides`);
+  return twice === undefined ? undefined : script.pointless(`${twice} is on both sides; "the rest" names all others`);
+}
+
+function unquoted(value: string): string {
+  return value.startsWith('"') ? (JSON.parse(value) as string) : value;
 }
 
 function numberOf(name: string): number {

@@ -17,6 +17,7 @@ import {
   type ScriptEvent,
 } from "./lesson.js";
 import { isCall, mentionsLeader, nameLeaders, withAnyLeader } from "./script-leaders.js";
+import { QUOTED } from "./sentences.js";
 
 export interface ScriptPlan {
   /** If the script says "the leader", this lacks the events from there on. `planOfScript` adds them. */
@@ -41,6 +42,8 @@ const MAX_LINE_LENGTH = 1000;
 const LINE_BREAK = /\r\n?|\n/;
 /** Two slashes inside a key begin no comment. */
 const COMMENT = /#.*|(?<! (?:puts|appends|reads|gets|deletes)\s+\S+)\/\/.*/;
+/** Matches a quoted value too, so that nothing inside it counts as a comment or as spacing. */
+const VALUE_OR_SPACING = new RegExp(`(${QUOTED})|${COMMENT.source}|\\s+`, "g");
 const SETTING = /^(servers|members|engine):? (.*)$/;
 const TIMED_EVENT = /^(\d+(?:\.\d+)?) ?(ms|s)?:? (.+)$/;
 
@@ -130,7 +133,7 @@ function parseLines(text: string): Source {
     if (written.length > MAX_LINE_LENGTH) {
       throw new InvalidArgumentError(`${place} has more than ${MAX_LINE_LENGTH} characters; write one event on each`);
     }
-    const line = written.replace(COMMENT, "").trim().replaceAll(/\s+/g, " ");
+    const line = written.replaceAll(VALUE_OR_SPACING, (_, value?: string) => value ?? " ").trim();
     if (line === "") continue;
     const [, name, value = ""] = SETTING.exec(line) ?? [];
     if (name === "engine") {

@@ -7,8 +7,8 @@ import { runPlan, type ClusterState, type Plan, type ServerView } from "../sweep
 import type { ScriptEvent } from "./lesson.js";
 import { CALL } from "./sentences.js";
 
-/** Skips "the leader hands over", because the simulator finds that leader itself. */
-const MENTION = /the (old )?leader(?! hands over)/g;
+/** Skips a quoted value, and "the leader hands over", because the simulator finds that leader itself. */
+const MENTION = /(?<!".*)the (old )?leader(?! hands over)/g;
 
 export const mentionsLeader = ([, what]: ScriptEvent): boolean => what.search(MENTION) >= 0;
 
@@ -37,6 +37,7 @@ export async function nameLeaders(
   const named = [...happens];
   let old: number | undefined;
   for (const [index, [atMs, what]] of happens.entries()) {
+    if (CALL.test(what)) continue;
     const isOld = (mention: string): boolean => mention.includes("old") || /restarts?$/.test(what);
     const needsRehearsal = (what.match(/the (old )?leader/g) ?? []).some((mention) => !isOld(mention));
     const present = needsRehearsal ? await leaderAt(planUpTo(named, index), atMs) : undefined;

@@ -31,11 +31,17 @@ export const AND = "(?:, ?| )";
 export const SERVERS = `(S\\d+(?:${AND}S\\d+)*)`;
 export const SERVER = "(S\\d+)";
 export const CLIENT = "(c\\d+)";
-/** The pattern for a value. */
+/** The pattern for a value without quotes. */
 export const WORD = "([A-Za-z0-9]+)";
+/** The pattern for a text in double quotes. A backslash escapes a quote or a backslash, as in JSON. */
+export const QUOTED = String.raw`"(?:[^"\\\x00-\x1f\x7f-\x9f]|\\["\\])+"`;
 export const KEY = "([\\w/.:-]+)";
 /** Matches a client's call. Its key and value name no server or client, whatever they look like. */
 export const CALL = /^(c\d+) (?:puts|appends|reads|gets|deletes) .*/;
+
+const VALUE_ADVICE =
+  'a value has letters and digits, or is in double quotes, such as ", world". It is not empty, and has no control ' +
+  'characters. Only ", waiting 300 ms" may follow it';
 
 /** Returns the servers and clients that a sentence names. */
 export function namesIn(text: string): string[] {
@@ -62,12 +68,18 @@ export function readSentence<T>(forms: readonly Sentence<T>[], text: string, fie
     checkNames(text, field, cast);
     return read(...found.slice(1));
   }
-  const near = nearest(
-    text,
-    forms.map(({ form }) => form),
-  );
-  const hint = near === undefined ? `the sentences it can be are ${quoted(forms)}` : `did you mean "${near}"?`;
-  throw new InvalidArgumentError(`${field}: "${text}" is not understood; ${hint}`, field);
+  throw new InvalidArgumentError(`${field}: "${text}" is not understood; ${adviceFor(forms, text)}`, field);
+}
+
+function adviceFor(forms: readonly Sentence<unknown>[], text: string): string {
+  const examples = forms.map(({ form }) => form);
+  const [, verb, key = ""] = /^c\d+ (\w+) ([^\s,]+)/.exec(text) ?? [];
+  if (CALL.test(text) && examples.some((form) => CALL.test(form))) {
+    if (!new RegExp(`^${KEY}$`).test(key)) return 'a key has only ASCII letters, digits, "/", ".", ":", "-" and "_"';
+    if (verb === "puts" || verb === "appends") return VALUE_ADVICE;
+  }
+  const near = nearest(text, examples);
+  return near === undefined ? `the sentences it can be are ${quoted(forms)}` : `did you mean "${near}"?`;
 }
 
 /** @throws InvalidArgumentError if the text names a server or client that does not exist */
