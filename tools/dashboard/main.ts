@@ -53,6 +53,7 @@ function show(report: Report, atMs: number): void {
   const isChanging = view.leader !== null && view.nodes.some((node) => node.group?.isChangingMembers);
   const change = isChanging ? "; the members are changing" : "";
   document.body.classList.remove("stale");
+  chosen.disabled = false;
   showSummary(`${leads}; ${nodes}${change}${verdict === null ? "" : `; ${verdict}`}.`);
   showFindings(findings);
   const status = samples.find((sample) => sample.status !== null)?.status;
@@ -80,6 +81,8 @@ function showStale(): void {
   showSummary(`${age}Trying again ...`);
   document.title = "Out of date · kvraft";
   document.body.classList.add("stale");
+  // Showing another group would draw the old data again, as if it were fresh.
+  chosen.disabled = true;
   for (const role of document.querySelectorAll(".role:not(.old)")) {
     role.classList.add("old");
     role.prepend("was ");
@@ -223,8 +226,7 @@ async function copy(): Promise<void> {
 defineColors(document.documentElement);
 chosen.addEventListener("change", () => {
   history = [];
-  // Old data stays as it is, or it would look fresh again.
-  if (last !== null && !document.body.classList.contains("stale")) show(last.report, performance.now());
+  if (last !== null) show(last.report, performance.now());
 });
 byId("copy").addEventListener("click", () => void copy());
 void poll();

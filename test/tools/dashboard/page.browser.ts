@@ -45,10 +45,13 @@ test("the status page confirms a copy, and marks its data as old while its node 
   await expect.poll(() => page.title()).toBe("Out of date · kvraft");
   expect((await roles()).filter((role) => !role.startsWith("was "))).toEqual([]);
   expect(await page.textContent("#summary")).toMatch(/^The data below is from \d/);
+  // The old table cannot follow a choice of another group.
+  expect(await page.isDisabled("#group")).toBe(true);
   const findings = await page.textContent("#findings");
   for (const other of others) expect(findings).toContain(`serves its page on ${other}`);
 
   await page.unrouteAll();
   await expect.poll(roles).toEqual(["follower", "follower", "leader"]);
   expect(await page.locator(".stale").count()).toBe(0);
+  expect(await page.isDisabled("#group")).toBe(false);
 });
