@@ -5,7 +5,7 @@ import type { RunRecord } from "../../sim/internal.js";
 import { Run } from "./page/run.js";
 import { eventText } from "./page/event-text.js";
 
-/** Yields one line per event of a run, with its time in seconds and its number, as in the page's event list. */
+/** Yields one line per event of a run, with its time in seconds and the simulator's number, which violations name. */
 export function* recordLines(record: RunRecord): Generator<string> {
   const run = new Run(record);
   const width = String(run.seq[run.length - 1] ?? 0).length;

@@ -2,10 +2,10 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
 import { generatePlan } from "../../../tools/sweep/index.js";
-import { inspectorHtml, planOfLesson, readLesson, recordPlan } from "../../../tools/visualizer/index.js";
+import { inspectorHtml, lessonNames, planOfLesson, readLesson, recordPlan } from "../../../tools/visualizer/index.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
-import { choose, playPage, put, server, time } from "./stage.js";
+import { choose, forkByCrash, hashOf, playPage, put, server, stepTo, time } from "./stage.js";
 
 let chromium: Chromium;
 let html: string;
@@ -75,4 +75,70 @@ test("the fork's dialog refuses a duration that is not positive", async () => {
     await page.getByRole("button", { name: "Crash it" }).click();
     expect(await page.locator("#fork[open] input:invalid:focus").count(), ms).toBe(1);
   }
+});
+
+test.each(lessonNames())("stepping through %s meets every caption and question, in both directions", async (name) => {
+  const { page } = await chromium.open(html, `#lesson=${name}&ms=0`);
+  const lesson = page.locator("#stage-lesson");
+  await lesson.waitFor();
+  const { steps } = readLesson(name);
+  for (const [key, stops] of [
+    ["ArrowRight", steps],
+    ["ArrowLeft", steps.toReversed()],
+  ] as const) {
+    for (const { caption, question = "" } of stops) {
+      for (let i = 0; i < 100 && !(await lesson.innerText()).includes(caption); i++) await press(page, key);
+      expect(await lesson.innerText()).toContain(caption);
+      expect(await lesson.innerText()).toContain(question);
+    }
+  }
+});
+
+test("past a lesson's last stop, the user can ask the cluster", async () => {
+  const { page } = await chromium.open(html, "#lesson=first-election&ms=0");
+  const lesson = page.locator("#stage-lesson");
+  await lesson.waitFor();
+  const { caption } = readLesson("first-election").steps.at(-1);
+  while (!(await lesson.innerText()).includes(caption)) await press(page, "ArrowRight");
+  expect(await page.locator("#stage-ask").isVisible()).toBe(false);
+
+  await server(page, /^Play$/).click();
+  await lesson.getByText("That was the lesson").waitFor();
+  await page.locator("#picture .client").getByText("you").waitFor();
+  await put(page, "new", "yes");
+  await press(page, "+", "+");
+  await page.locator("#stage-stores").getByText("yes").first().waitFor();
+});
+
+test("the space bar pauses after a click on a button, and presses a button that the keyboard has reached", async () => {
+  const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+  await server(page, /leader/).waitFor();
+  await server(page, /^New run$/).click();
+  await server(page, /^Pause$/).waitFor();
+  await press(page, "Space");
+  expect(await server(page, /^Play$/).count()).toBe(1);
+  expect(await hashOf(page)).toContain("seed=2");
+
+  await server(page, /^New run$/).focus();
+  await press(page, "Space");
+  await expect.poll(() => hashOf(page)).toContain("seed=3");
+});
+
+test.each(["raft", "paxos"])("a new candidate has its own vote (%s)", async (engine) => {
+  const { page } = await chromium.open(html, `#servers=3&seed=1&engine=${engine}&ms=0`);
+  await server(page, /^S0, /).waitFor();
+  await stepTo(page, /asks for votes/);
+  expect(await server(page, /1 of 3 votes/).count()).toBe(1);
+});
+
+test("the timeline gives an event one number", async () => {
+  const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+  await server(page, /leader/).waitFor();
+  await press(page, "t");
+  await forkByCrash(page);
+  await drawn(page);
+  const numberIn = async (selector: string) => /event ([\d,]+)/i.exec(await page.locator(selector).innerText())[1];
+  // The cursor is at the first event that differs.
+  expect(await numberIn("#details h3")).toBe(await numberIn("#place"));
+  expect(await numberIn("#compare")).toBe(await numberIn("#place"));
 });

@@ -165,8 +165,11 @@ describe("any run", () => {
     await page.getByRole("button", { name: "Drop it" }).click();
     await sees(page, "#compare", /drop AppendEntries/);
     await sees(page, "#compare", /The same up to event \d+/);
-    const change = /S\d+ → S\d+ \((\d+)\)/.exec(await page.locator("#compare .change").innerText());
-    const interventions = [{ seq: Number(change?.[1]), action: { type: "drop" } as const }];
+    await sees(page, "#compare .change", /S\d+ → S\d+ at \d/);
+    const packedFork = () => new URLSearchParams(new URL(page.url()).hash).get("fork");
+    await expect.poll(packedFork).not.toBeNull();
+    const [{ intervention }] = JSON.parse(atob(packedFork()));
+    const interventions = [{ seq: intervention.seq, action: { type: "drop" } as const }];
     const { outcome: expected } = await recordPlan({ ...generatePlan(3), interventions });
     await page.locator("#compare").getByRole("button", { name: "To the divergence" }).click();
     const [download] = await Promise.all([

@@ -58,6 +58,13 @@ test.each([
       if (height > width) expect(y + diameter).toBeLessThan((await lesson.boundingBox())!.y);
       expect(y).toBeGreaterThan(pictureTop);
     }
+    for (const label of await page.locator("#picture .server .role:visible").all()) {
+      const { left, right, bottom } = await label.evaluate((text) => text.getBoundingClientRect().toJSON());
+      const picture = (await page.locator("#picture").boundingBox())!;
+      expect(left, caption).toBeGreaterThanOrEqual(picture.x);
+      expect(right, caption).toBeLessThanOrEqual(picture.x + picture.width);
+      expect(bottom, caption).toBeLessThanOrEqual(picture.y + picture.height);
+    }
     if (question !== undefined && answer !== undefined) {
       if (height >= 664) expect(await isOnScreen(lesson.getByText(question)), question).toBe(true);
       await tap("Show the answer");
@@ -118,4 +125,7 @@ test("a lesson's question can be shared from a phone", async () => {
     .locator("#toast")
     .getByText(/link|address/)
     .waitFor();
+  // A hit test skips an element that ignores the pointer.
+  await page.addStyleTag({ content: "#toast { pointer-events: auto }" });
+  expect(await isOnScreen(page.locator("#toast"))).toBe(true);
 });

@@ -26,7 +26,7 @@ import { say } from "./toast.js";
 import { Viewport } from "./timeline/viewport.js";
 import { Visible } from "./timeline/visible.js";
 import { eventText, operationGist } from "./event-text.js";
-import { nameOf, termText } from "./format.js";
+import { eventNumber, nameOf, termText } from "./format.js";
 import { messageGist } from "./message-text.js";
 
 const MOST_TIP_LINES = 8;
@@ -289,15 +289,13 @@ export class App {
   #drawPanel(): void {
     const { run, selection } = this;
     this.#events.show(run, this.listed, this.#listedCursor, new Set(selection?.events));
-    showDetails(byId("details"), run, this.#listedCursor, selection, {
+    const position = lowerBound(this.listed, this.#listedCursor);
+    showDetails(byId("details"), run, this.#listedCursor, position, selection, {
       go: (event) => this.#reveal(event),
       pick: (hit) => this.pick(hit),
     });
-    const place =
-      run.length === 0
-        ? ""
-        : `event ${lowerBound(this.listed, this.#listedCursor) + 1} of ${this.listed.length.toLocaleString("en")}`;
-    byId("place").textContent = place;
+    const place = `event ${eventNumber(position)} of ${eventNumber(this.listed.length - 1)}`;
+    byId("place").textContent = run.length === 0 ? "" : place;
   }
 
   #firstColumn(): number {

@@ -39,3 +39,8 @@ export const termText = (plan: Run["plan"], term: number): string => `${termWord
 
 /** Formats a term or ballot in short, such as "t3". */
 export const shortTermText = (plan: Run["plan"], term: number): string => termWord(plan).charAt(0) + termNumber(term);
+
+/** Returns the number by which the page names the event at an index of its list of events. */
+export function eventNumber(index: number): string {
+  return (index + 1).toLocaleString("en");
+}

@@ -90,7 +90,11 @@ export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: reado
     run();
   });
   view.addEventListener("click", (event) => {
-    const button = (event.target as HTMLElement).closest<HTMLElement>("[data-key]");
+    const target = event.target as HTMLElement;
+    // A button that the pointer has pressed must not keep the focus, or the space bar would press it again. A press by
+    // the keyboard has a `detail` of 0.
+    if (event.detail > 0) target.closest("button")?.blur();
+    const button = target.closest<HTMLElement>("[data-key]");
     actions.get(button?.dataset["key"] ?? "")?.();
   });
 }

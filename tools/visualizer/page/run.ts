@@ -199,9 +199,14 @@ export class Run {
     return Math.max(0, Math.min(lowerBound(this.seq, seq), this.length - 1));
   }
 
-  /** Whether an intervention of this run takes effect after an event. */
-  isAfter({ seq, atMs = 0 }: Intervention, event: number): boolean {
-    return seq > (this.seq[event] as number) || atMs > this.timeAt(event);
+  /** Whether an intervention of this run takes effect after a moment, whose last event is `event`. */
+  isAfter({ seq, atMs = 0 }: Intervention, event: number, ms = this.timeAt(event)): boolean {
+    return seq > (this.seq[event] as number) || atMs > ms;
+  }
+
+  /** Returns the time at which an intervention of this run takes effect. */
+  timeOf({ seq, atMs }: Intervention): number {
+    return atMs ?? this.timeAt(this.eventOfSeq(seq));
   }
 
   /** Returns the time of an ending event, or the end of the run if there is no such event. */

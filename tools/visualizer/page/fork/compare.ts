@@ -5,8 +5,9 @@ import { seconds } from "../../../../runtime/index.js";
 import { recordPlan } from "../../recording.js";
 import { load, type App } from "../app.js";
 import { button, byId, copyText, el, fill, heading, paragraph } from "../dom.js";
+import { eventNumber } from "../format.js";
 import { openForkDialog } from "./fork-dialog.js";
-import { runFork, testText, type Change, type Fork } from "./fork.js";
+import { changesOf, runFork, testText, type Change, type Fork } from "./fork.js";
 import type { Loaded } from "../scene.js";
 import { say } from "../toast.js";
 
@@ -35,20 +36,27 @@ export class Comparison {
     if (isSideBySide) this.toggleBoth();
   }
 
-  /** Shows a run of the original's source. If it is the fork or the original itself, the comparison stays. */
+  /** Shows a run of the original's source. If there is a fork, the user's actions since then become its changes. */
   async resume(loaded: Loaded): Promise<void> {
     const { plan } = loaded.run;
-    const isSame = ({ run }: Loaded): boolean =>
-      JSON.stringify(run.plan?.interventions) === JSON.stringify(plan?.interventions);
     const fork = this.#fork;
-    if (plan === null || fork === null || ![fork.loaded, this.original].some(isSame)) return this.begin(loaded, []);
+    if (plan === null || fork === null) return this.begin(loaded, []);
 
-    // The animated view may have extended the run, and both runs must be equally long.
-    if (plan.chaosMs !== fork.plan.chaosMs) {
+    const isSame = ({ run }: Loaded): boolean =>
+      JSON.stringify(run.plan?.interventions) === JSON.stringify(plan.interventions);
+    const hasActed = ![fork.loaded, this.original].some(isSame);
+    const changes = hasActed ? changesOf(loaded.run, this.original.run, fork) : fork.changes;
+    if (hasActed && changes.length === 0) {
+      say("The fork is closed, because you have undone an action of its original.");
+      return this.begin(loaded, []);
+    }
+
+    // The animated view may have extended the run, or added the user's client, and both runs must have the same plan.
+    if (hasActed || plan.chaosMs !== fork.plan.chaosMs) {
       const { run } = this.original;
-      const longer = { ...plan, interventions: run.plan?.interventions ?? [] };
-      const { record } = await recordPlan(longer, { title: run.record.title });
-      await this.begin(load(record), fork.changes, this.#app.other !== null);
+      const unchanged = { ...plan, interventions: run.plan?.interventions ?? [] };
+      const { record } = await recordPlan(unchanged, { title: run.record.title });
+      await this.begin(load(record), changes, this.#app.other !== null);
     }
     if (!isSame(this.#app.loaded)) this.toggle();
   }
@@ -154,7 +162,7 @@ export class Comparison {
     if (fork.divergence === null) return "The change made no difference.";
     const event = Math.min(fork.divergence, run.length - 1);
     const ms = Math.min(run.timeAt(event), fork.loaded.run.timeAt(Math.min(event, fork.loaded.run.length - 1)));
-    return `The same up to event ${run.seq[event]} at ${seconds(ms)} s.`;
+    return `The same up to event ${eventNumber(event)} at ${seconds(ms)} s.`;
   }
 
   #table(fork: Fork): HTMLElement {

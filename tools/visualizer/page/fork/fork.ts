@@ -5,6 +5,7 @@ import { seconds } from "../../../../runtime/index.js";
 import { recordPlan } from "../../recording.js";
 import type { StagePlan } from "../../sharded-plan.js";
 import {
+  describeAction,
   isClusterAction,
   testOfPlan,
   type Action,
@@ -22,6 +23,11 @@ import { messageName } from "../message-text.js";
 export interface Change {
   readonly intervention: Intervention;
   readonly text: string;
+  /**
+   * All interventions of the changed run, if the animated view has made it. That view drops the user's later actions,
+   * so its run does not follow from the changes alone.
+   */
+  readonly interventions?: readonly Intervention[];
 }
 
 /** A run that the page has simulated again, with or without changes. */
@@ -44,10 +50,11 @@ export async function runFork(original: Loaded, base: Fork | null, change: Chang
   const { run } = base?.loaded ?? original;
   const before = run.plan;
   if (before === null) throw new Error("this run has no plan");
-  const plan = change ? { ...before, interventions: withChange(run, before.interventions, change) } : before;
+  const interventions = change && (change.interventions ?? withChange(run, before.interventions, change));
+  const plan = interventions ? { ...before, interventions } : before;
   const changes = [...(base?.changes ?? []), ...(change ? [change] : [])];
-  const expected = (original.run.plan?.interventions.length ?? 0) + changes.length;
-  const omitsMessageChanges = plan.interventions.length < expected;
+  const expected = [...(original.run.plan?.interventions ?? []), ...changes.map(({ intervention }) => intervention)];
+  const omitsMessageChanges = countOnMessages(plan.interventions) < countOnMessages(expected);
   const title = changes.length === 0 ? `${original.run.record.title}, again` : `${original.run.record.title}, forked`;
   const { record, outcome } = await recordPlan(plan, { title });
   const loaded = load(record);
@@ -63,9 +70,42 @@ function withChange(run: Run, interventions: readonly Intervention[], { interven
   const isLater = (each: Intervention): boolean => run.isAfter(each, run.eventOfSeq(seq));
   const later = interventions
     .filter((each) => isLater(each) && isClusterAction(each))
-    .map((each) => ({ seq, action: each.action, atMs: each.atMs ?? run.timeAt(run.eventOfSeq(each.seq)) }))
+    .map((each) => ({ seq, action: each.action, atMs: run.timeOf(each) }))
     .toSorted((a, b) => a.atMs - b.atMs);
   return [...interventions.filter((each) => !isLater(each)), intervention, ...later];
+}
+
+function countOnMessages(interventions: readonly Intervention[]): number {
+  return interventions.filter((each) => !isClusterAction(each)).length;
+}
+
+/**
+ * Returns the changes that make `run` of the original, after the user has acted in the animated view of the original or
+ * its fork. The list is empty if `run` only lacks some of the original's interventions.
+ */
+export function changesOf(run: Run, original: Run, fork: Fork): Change[] {
+  // Events have other numbers in each run, so an intervention is recognized by its action and its time.
+  const keyIn = (own: Run, each: Intervention): string => JSON.stringify([each.action, own.timeOf(each)]);
+  const inherited = new Set(original.plan?.interventions.map((each) => keyIn(original, each)));
+  const texts = new Map(fork.changes.map(({ intervention, text }) => [keyIn(fork.loaded.run, intervention), text]));
+
+  const interventions = run.plan?.interventions ?? [];
+  const added = interventions.filter((each) => !inherited.has(keyIn(run, each)));
+  return added.map((intervention, i) => {
+    const text = texts.get(keyIn(run, intervention)) ?? textOf(run, intervention);
+    return i < added.length - 1 ? { intervention, text } : { intervention, text, interventions };
+  });
+}
+
+function textOf(run: Run, intervention: Intervention): string {
+  const at = `at ${seconds(run.timeOf(intervention))} s`;
+  if (isClusterAction(intervention)) return `${describeAction(intervention.action)} ${at}`;
+
+  const { seq, action } = intervention;
+  const message = run.messages.find(({ sent }) => run.seq[sent] === seq);
+  const what = message && `${messageName(run, message)} ${actorName(message.from)} → ${actorName(message.to)}`;
+  const by = "byMs" in action ? ` by ${action.byMs} ms` : "";
+  return `${action.type} ${what ?? "a message"}${by} ${at}`;
 }
 
 /** Returns the first event in which two runs differ, or null if they are equal. */
@@ -89,10 +129,8 @@ export function changeMessage(
   message: Message,
   action: Extract<Action, { type: "drop" | "delay" | "duplicate" }>,
 ): Change {
-  const seq = run.seq[message.sent] as number;
-  const what = `${messageName(run, message)} ${actorName(message.from)} → ${actorName(message.to)} (${seq})`;
-  const by = action.type === "drop" ? "" : ` by ${action.byMs} ms`;
-  return { intervention: { seq, action }, text: `${action.type} ${what}${by}` };
+  const intervention = { seq: run.seq[message.sent] as number, action };
+  return { intervention, text: textOf(run, intervention) };
 }
 
 export function crash(run: Run, cursor: number, server: number, power: boolean, forMs: number): Change {

@@ -7,7 +7,7 @@ import type { Hit } from "../timeline/hit.js";
 import type { Message, Operation, Run } from "../run.js";
 import type { Selection } from "../scene.js";
 import { eventText, operationGist } from "../event-text.js";
-import { nameOf } from "../format.js";
+import { eventNumber, nameOf } from "../format.js";
 import { outcomeOf, messageName, messageParts } from "../message-text.js";
 
 interface Actions {
@@ -15,11 +15,15 @@ interface Actions {
   readonly pick: (hit: Hit | null) => void;
 }
 
-/** Shows the details of the selection, or of the event at the cursor if nothing is selected. */
+/**
+ * Shows the details of the selection, or of the event at the cursor if nothing is selected. `position` is that event's
+ * index in the list of events.
+ */
 export function showDetails(
   box: HTMLElement,
   run: Run,
   cursor: number,
+  position: number,
   selection: Selection | null,
   actions: Actions,
 ): void {
@@ -33,14 +37,14 @@ export function showDetails(
     // The panel of hints already shows the text of the failure, so this one stays empty.
     fill(box);
   } else {
-    showEvent(box, run, cursor);
+    showEvent(box, run, cursor, position);
   }
 }
 
-function showEvent(box: HTMLElement, run: Run, cursor: number): void {
+function showEvent(box: HTMLElement, run: Run, cursor: number, position: number): void {
   fill(
     box,
-    el("h3", {}, `Event ${run.seq[cursor]} `, el("small", {}, `${seconds(run.timeAt(cursor), 4)} s`)),
+    el("h3", {}, `Event ${eventNumber(position)} `, el("small", {}, `${seconds(run.timeAt(cursor), 4)} s`)),
     withDiagram("gist", eventText(run, cursor)),
     explanationOf(run, run.operationOf(cursor)),
     paragraph("hint", "Enter picks the message or operation of this event; a click picks any other."),

@@ -11,9 +11,9 @@ const AFTERMATH_MS = 2000;
  * Runs a lesson in the visualizer. Playback pauses at each stop, and a panel shows its caption, question and answer.
  */
 export class Guide {
+  readonly stops: readonly Stop[];
   readonly #box = byId("stage-lesson");
   readonly #lesson: Lesson;
-  readonly #stops: readonly Stop[];
   readonly #play: () => void;
   readonly #close: () => void;
   /** The index of the step that is shown or, during playback, of the next one. */
@@ -24,7 +24,7 @@ export class Guide {
   constructor(lesson: Lesson, recording: Recording, play: () => void, close: () => void) {
     const { run } = recording.loaded;
     this.#lesson = lesson;
-    this.#stops = requireStops(lesson, run).map((event) => ({ event, ms: run.timeAt(event) }));
+    this.stops = requireStops(lesson, run).map((event) => ({ event, ms: run.timeAt(event) }));
     this.#play = play;
     this.#close = close;
     this.#draw();
@@ -35,16 +35,21 @@ export class Guide {
     return this.#isAtStop;
   }
 
+  /** Whether the moment is past the last stop, where the user may try things. */
+  get isOver(): boolean {
+    return this.#step >= this.stops.length;
+  }
+
   get nextStop(): Stop | null {
-    return this.#isAtStop ? (this.#stops[this.#step + 1] ?? null) : (this.#stops[this.#step] ?? null);
+    return this.#isAtStop ? (this.stops[this.#step + 1] ?? null) : (this.stops[this.#step] ?? null);
   }
 
   /** The time that the slider covers during the lesson. */
   get lengthMs(): number {
-    return (this.#stops.at(-1)?.ms ?? 0) + AFTERMATH_MS;
+    return (this.stops.at(-1)?.ms ?? 0) + AFTERMATH_MS;
   }
 
-  /** Called when playback has reached a stop. */
+  /** Called when playing or stepping has reached a stop. */
   arrive({ ms, event }: Stop): void {
     this.follow(ms, event);
     // On a small screen the reader may have scrolled away from the picture or the caption.
@@ -54,8 +59,8 @@ export class Guide {
 
   /** Updates the panel after the user has moved to another time. */
   follow(ms: number, event: number): void {
-    const passed = this.#stops.filter((stop) => stop.event <= event).length;
-    const isAtStop = this.#stops[passed - 1]?.ms === ms;
+    const passed = this.stops.filter((stop) => stop.event <= event).length;
+    const isAtStop = this.stops[passed - 1]?.ms === ms;
     const step = isAtStop ? passed - 1 : passed;
     if (step === this.#step && isAtStop === this.#isAtStop) return;
     this.#step = step;
@@ -77,6 +82,7 @@ export class Guide {
     // On a phone, the lesson hides the header and its Share button.
     const share = el("button", { "data-key": "s" }, "Share");
     this.#box.hidden = false;
+    this.#box.classList.toggle("over", this.isOver);
     fill(
       this.#box,
       el("h2", {}, title, el("span", { class: "place" }, place), share, el("button", close, "×")),
@@ -85,7 +91,7 @@ export class Guide {
   }
 
   #moving(): HTMLElement {
-    if (this.#step >= this.#lesson.steps.length) {
+    if (this.isOver) {
       return el("p", {}, "That was the lesson. Now try it yourself: press a server.");
     }
     return el("p", { class: "hint" }, this.#step === 0 ? this.#lesson.summary : "Watch …");

@@ -37,6 +37,8 @@ const MIN_ANSWER_MS = 60;
 /** Playback speeds below this one count as slow motion. */
 const SLOW_MOTION = 0.25;
 const MIN_FONT_PX = 12;
+/** An upper bound on the mean width of a letter in the label below a server. */
+const ROLE_LETTER_PX = 10;
 const MAX_SHARD_FONT_PX = 17;
 /** The width of a line above a shard group, in multiples of its font size. */
 const SHARD_LINE_EMS = 9.5;
@@ -191,7 +193,9 @@ export class Picture {
     const kind = activityOf(state);
     const voters = state.voters?.length ?? recording.plan.servers;
     const isCampaigning = role === RoleCode.precandidate || role === RoleCode.candidate;
-    const votes = isCampaigning && isUp ? `: ${state.votes.length} of ${voters} votes` : "";
+    // A candidate has voted for itself, although the engine counts that vote only once it is on disk.
+    const granted = new Set([...state.votes, ...(standing === "voter" ? [server] : [])]);
+    const votes = isCampaigning && isUp ? `: ${granted.size} of ${voters} votes` : "";
     const label = `${kind === "follower" ? FOLLOWER_LABELS[standing] : kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
     const fullTerm = termText(recording.plan, term);
     set(figure.root, {
@@ -200,14 +204,20 @@ export class Picture {
       "aria-label": `S${server}, ${label}, ${fullTerm}`,
     });
 
-    const { isNarrow, radius } = this.#places;
+    const { isNarrow, radius, servers, width } = this.#places;
     // A long label, such as "ballot 3.1", would need too small a font, so it is abbreviated to "b3.1".
     const fits = !isNarrow && fullTerm.length <= "term 99".length;
     const termLabel = fits ? fullTerm : shortTermText(recording.plan, term);
     write(figure.term, termLabel);
     // Shrink the label until it fits into the circle.
     set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / termLabel.length)) });
-    write(figure.role, label);
+    // On a phone, the votes of neighbouring candidates would overlap. Their dashed outlines already show the role.
+    const roleLabel = isNarrow ? label.replace(/^.*: /, "") : label;
+    write(figure.role, roleLabel);
+    // A label at the picture's edge moves inwards, so that it stays whole.
+    const { x } = servers[server]!;
+    const half = (roleLabel.length * ROLE_LETTER_PX) / 2;
+    set(figure.role, { x: Math.max(half, Math.min(width - half, x)) - x });
 
     // The ring around the server shows how much of its election timeout is left.
     const mayCampaign = isUp && !isPaused && role !== RoleCode.leader && standing === "voter";

@@ -63,7 +63,8 @@ export class Places {
       return;
     }
     const left = this.isNarrow || clients === 0 ? 0 : CLIENT_WIDTH + GAP;
-    const below = this.isNarrow && clients > 0 ? CLIENT_HEIGHT + GAP : 0;
+    // The gap also has room for the lower half of the lowest servers' labels.
+    const below = this.isNarrow ? GAP + (clients > 0 ? CLIENT_HEIGHT : 0) : 0;
     const roomX = width - left;
     const roomY = height - below;
     const smallest = Math.min(roomX, roomY);

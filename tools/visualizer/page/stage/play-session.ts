@@ -1,10 +1,9 @@
 // Keeps the recording of the visualizer's animated view up to date. The view never shows a live simulation: it
 // plays a recording, which is made again when the user intervenes, for example by crashing a server.
 
-import type { Action, Intervention } from "../../../sweep/index.js";
-import type { Run } from "../run.js";
+import { isClusterAction, type Action, type Intervention } from "../../../sweep/index.js";
 import { planOf, type Source } from "./source.js";
-import { Recording } from "./recording.js";
+import { Recording, type Moment } from "./recording.js";
 
 /** The length of a simulation's first recording. It is short, so that the picture appears at once. */
 const FIRST_MS = 20_000;
@@ -21,6 +20,8 @@ export class PlaySession {
   source: Source;
   recording: Recording | null = null;
   interventions: readonly Intervention[] = [];
+  /** The interventions that `recording` has. */
+  #recorded = this.interventions;
   /** Called after each new recording. */
   readonly #onTake: () => void;
   /** The undo stack: the list of interventions before each change. */
@@ -33,6 +34,11 @@ export class PlaySession {
   constructor(source: Source, onTake: () => void) {
     this.source = source;
     this.#onTake = onTake;
+  }
+
+  /** Whether the recording lacks a change, which is still being simulated. */
+  get isChanging(): boolean {
+    return this.interventions !== this.#recorded;
   }
 
   /**
@@ -48,22 +54,28 @@ export class PlaySession {
     return this.#record(plan.interventions);
   }
 
-  /** Applies actions right after an event of `run`, and discards the user's later interventions. */
-  async act(run: Run, event: number, actions: readonly Action[]): Promise<void> {
-    const seq = run.seq[event] as number;
-    const before = this.interventions.filter((each) => !run.isAfter(each, event));
-    await this.#change([...before, ...actions.map((action) => ({ seq, action }))]);
+  /** Applies actions at a moment, and discards the user's later interventions. */
+  async act(moment: Moment, actions: readonly Action[]): Promise<void> {
+    const { recording, event, ms } = moment;
+    const { run } = recording.loaded;
+    // The last event can be seconds ago, and then the actions must wait for the moment's time.
+    const when = { seq: run.seq[event] as number, ...(ms > run.timeAt(event) && { atMs: ms }) };
+    await this.#change([...this.#upTo(moment), ...actions.map((action) => ({ ...when, action }))]);
   }
 
-  /** Changes the outcome of a message that is in flight at an event of `run`. */
-  async divert(run: Run, event: number, sent: number, action: Action): Promise<void> {
-    const seq = run.seq[sent] as number;
+  /** Changes the outcome of a message that is in flight at a moment. */
+  async divert(moment: Moment, sent: number, action: Action): Promise<void> {
+    const seq = moment.recording.loaded.run.seq[sent] as number;
     // Dropping or duplicating a message adds an event, so the sequence numbers of later interventions rise by one.
     const shift = action.type === "delay" ? 0 : 1;
-    const before = this.interventions
-      .filter((each) => !run.isAfter(each, event) && each.seq !== seq)
+    const before = this.#upTo(moment)
+      .filter((each) => each.seq !== seq || isClusterAction(each))
       .map((each) => (each.seq > seq ? { ...each, seq: each.seq + shift } : each));
     await this.#change([...before, { seq, action }]);
+  }
+
+  #upTo({ recording, event, ms }: Moment): Intervention[] {
+    return this.interventions.filter((each) => !recording.loaded.run.isAfter(each, event, ms));
   }
 
   /** Takes back the last change. Returns false if there is none. */
@@ -88,9 +100,14 @@ export class PlaySession {
   }
 
   async #change(interventions: readonly Intervention[]): Promise<void> {
-    const before = this.interventions;
-    await this.#record(interventions);
-    this.#earlier.push(before);
+    // The change can be undone while it is still being simulated.
+    this.#earlier.push(this.interventions);
+    try {
+      await this.#record(interventions);
+    } catch (error) {
+      this.#earlier.pop();
+      throw error;
+    }
   }
 
   /** Returns null if a later recording was requested in the meantime. */
@@ -99,10 +116,16 @@ export class PlaySession {
     planOf(this.source, FIRST_MS, interventions);
     this.interventions = interventions;
     const asked = ++this.#asked;
-    const recording = await Recording.record(this.source, this.#lengthMs, interventions);
-    if (asked !== this.#asked) return null;
-    this.recording = recording;
-    this.#onTake();
-    return recording;
+    try {
+      const recording = await Recording.record(this.source, this.#lengthMs, interventions);
+      if (asked !== this.#asked) return null;
+      this.recording = recording;
+      this.#recorded = interventions;
+      this.#onTake();
+      return recording;
+    } catch (error) {
+      if (asked === this.#asked) this.interventions = this.#recorded;
+      throw error;
+    }
   }
 }

@@ -33,6 +33,8 @@ export class Player {
   readonly #stillness = matchMedia("(prefers-reduced-motion: reduce)");
   /** Returns the next stop, or null if there is none. */
   nextStop: () => Stop | null = () => null;
+  /** Returns all stops, in order. */
+  stops: () => readonly Stop[] = () => [];
   onStop: (stop: Stop) => void = () => {};
 
   get speed(): number {
@@ -48,7 +50,8 @@ export class Player {
   }
 
   goTo(ms: number, event?: number): void {
-    this.ms = Math.max(0, ms);
+    // A record's times are whole microseconds. With the same rounding, the events of an action at `ms` have happened.
+    this.ms = Math.max(0, Math.round(ms * 1000) / 1000);
     this.#event = event;
   }
 
@@ -56,13 +59,15 @@ export class Player {
     this.#speed = Math.max(0, Math.min(SPEEDS.length - 1, this.#speed + by));
   }
 
-  /** Moves to the next or previous narrated event. Returns false if there is none. */
+  /** Moves to the next or previous narrated event or stop. Returns false if there is none. */
   step(recording: Recording, direction: 1 | -1): boolean {
     const now = this.eventIn(recording);
-    const { story } = recording;
-    const to = direction > 0 ? story.find(({ event }) => event > now) : story.findLast(({ event }) => event < now);
+    const stops = this.stops();
+    const places = [...stops, ...recording.story].toSorted((a, b) => a.event - b.event);
+    const to = direction > 0 ? places.find(({ event }) => event > now) : places.findLast(({ event }) => event < now);
     if (to === undefined) return false;
     this.goTo(to.ms, to.event);
+    if (stops.some(({ event }) => event === to.event)) this.onStop(to);
     return true;
   }
 

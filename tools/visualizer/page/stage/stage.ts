@@ -32,6 +32,8 @@ const READING_MS = 900;
 /** From this playback speed on, only the major events are narrated. */
 const HIGH_SPEED = 0.25;
 
+const CHANGING_TEXT = "Running again with your change …";
+
 /** Shows an event of a run in the other view. */
 export type SwitchView = (source: Source, loaded: Loaded, event: number, fork: ForkAddress | undefined) => void;
 
@@ -49,6 +51,8 @@ export class Stage {
   readonly #help = byId("stage-help") as HTMLDialogElement;
   readonly #lessonList = byId("stage-lessons") as HTMLDialogElement;
   #guide: Guide | null = null;
+  /** Whether the user has closed the lesson. An action only hides it, until that action is undone. */
+  #isLessonClosed = false;
   /** The timeline view's fork, which this view only keeps in its address. */
   #timeline: ForkAddress | undefined;
   /** Whether the next frame must redraw, even while playback is paused. */
@@ -69,7 +73,11 @@ export class Stage {
     });
 
     const countClients = (): number => this.#session.recording?.plan.clients.length ?? 0;
-    listenToOperationForm((operation) => void this.#act([operation], null), countClients);
+    listenToOperationForm((operation) => {
+      // A second click, before the first has had its effect, must not write twice.
+      if (!this.#session.isChanging) void this.#act([operation], null);
+    }, countClients);
+    this.#player.stops = () => this.#guide?.stops ?? [];
     this.#player.nextStop = () => this.#guide?.nextStop ?? null;
     this.#player.onStop = (stop) => this.#guide?.arrive(stop);
 
@@ -90,13 +98,14 @@ export class Stage {
     const { source, interventions, ms, event, guide } = address;
     this.#timeline = address.timeline;
     this.#leaveLesson();
+    this.#isLessonClosed = guide === "off";
     this.#player.isPlaying = false;
     const recording = await this.#session.open(source, interventions, ms ?? 0);
     if (recording === null) return;
     const defaultMs = source.type === "endless" ? firstElectionMs(recording.story) - BEFORE_MS : 0;
     this.#player.goTo(ms ?? defaultMs, event);
 
-    if (source.type === "lesson" && guide !== "off" && !interventions?.length) this.#teach(source.lesson, recording);
+    this.#teach();
     this.#showSource(source, recording);
     this.#spokenAt = 0;
     // Stay paused if the link names a moment, or if the lesson begins with a stop.
@@ -115,12 +124,17 @@ export class Stage {
     this.#afterJump();
   }
 
-  #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], recording: Recording): void {
+  /** Shows the lesson's panel, unless the user has closed it, or has changed the run that its captions describe. */
+  #teach(): void {
+    const { source, recording, interventions, isChanging } = this.#session;
+    if (source.type !== "lesson" || recording === null) return;
+    if (this.#isLessonClosed || interventions.length > 0 || isChanging) return;
     const end = (): void => {
+      this.#isLessonClosed = true;
       this.#leaveLesson();
       this.#openLessons();
     };
-    this.#guide = new Guide(lesson, recording, () => this.#play(), end);
+    this.#guide = new Guide(source.lesson, recording, () => this.#play(), end);
     this.#guide.follow(this.#player.ms, this.#player.eventIn(recording));
   }
 
@@ -155,25 +169,29 @@ export class Stage {
   async #act(actions: readonly Action[], message: Message | null): Promise<void> {
     const moment = this.#moment();
     if (moment === null || actions.length === 0) return;
-    const { run } = moment.recording.loaded;
+    const { source } = this.#session;
+    this.#leaveLesson();
+    this.#player.isPlaying = false;
     try {
       if (message === null) {
-        await this.#session.act(run, moment.event, actions);
+        await this.#session.act(moment, actions);
       } else {
-        await this.#session.divert(run, moment.event, message.sent, actions[0] as Action);
+        await this.#session.divert(moment, message.sent, actions[0] as Action);
       }
-      // The lesson's captions no longer match the changed run.
-      this.#leaveLesson();
+      // The user may have opened another run meanwhile.
+      if (source !== this.#session.source) return;
       this.#play();
-      this.#afterChange();
     } catch (error) {
       say(`That cannot be done: ${(error as Error).message}`);
     }
+    this.#afterChange();
   }
 
   #afterChange(): void {
     // The player's current event is an index into the old recording.
     this.#player.goTo(this.#player.ms);
+    this.#spokenAt = 0;
+    this.#teach();
     this.#writeAddress(writeAddress);
   }
 
@@ -241,6 +259,7 @@ export class Stage {
   }
 
   async #undo(): Promise<void> {
+    this.#needsRedraw = true;
     if (await this.#session.undo()) {
       this.#afterChange();
     } else {
@@ -344,8 +363,9 @@ export class Stage {
     requestAnimationFrame(this.#frame);
     const { recording } = this.#session;
     if (recording === null || this.#root.hidden) return;
-    const wasPlaying = this.#player.isPlaying;
-    this.#player.frame(recording, nowMs);
+    // The old run must not play on past a change.
+    const wasPlaying = this.#player.isPlaying && !this.#session.isChanging;
+    if (!this.#session.isChanging) this.#player.frame(recording, nowMs);
     if (!wasPlaying && !this.#needsRedraw) return;
 
     if (wasPlaying && this.#session.source.type === "recorded" && this.#player.ms >= recording.plan.chaosMs) {
@@ -355,15 +375,20 @@ export class Stage {
     // The player may have paused by itself, as it does at a lesson's stop.
     if (wasPlaying && !this.#player.isPlaying) this.#pause();
     this.#needsRedraw = false;
-    // The first recording of a lesson reaches all its stops.
-    if (!this.#guide?.nextStop) void this.#session.keepGoing(this.#player.ms, wasPlaying ? this.#player.speed : 0);
-    this.#draw(this.#moment() as Moment, nowMs);
+    const moment = this.#moment() as Moment;
+    if (!this.#guide?.nextStop) {
+      // A caption stays until the next stop, but the last one only until playback leaves it.
+      this.#guide?.follow(moment.ms, moment.event);
+      // The first recording of a lesson reaches all its stops, so it is extended only after them.
+      void this.#session.keepGoing(moment.ms, wasPlaying ? moment.speed : 0);
+    }
+    this.#draw(moment, nowMs);
   };
 
   #draw(moment: Moment, nowMs: number): void {
     const { ms, speed, recording } = moment;
     const { isPlaying } = this.#player;
-    this.#picture.show(moment, this.#guide !== null);
+    this.#picture.show(moment, /* isLesson */ this.#guide?.isOver === false);
     this.#panel.show(moment);
     this.#narrate(moment, nowMs);
 
@@ -391,9 +416,10 @@ export class Stage {
   #narrate({ event, speed, recording }: Moment, nowMs: number): void {
     const isFast = this.#player.isPlaying && speed >= HIGH_SPEED;
     const told = recording.story.findLast((each) => each.event <= event && (!isFast || each.isMajor));
-    const text = told?.text ?? "";
+    const { isChanging } = this.#session;
+    const text = isChanging ? CHANGING_TEXT : (told?.text ?? "");
     if (text === this.#narration.textContent) return;
-    if (this.#player.isPlaying && nowMs - this.#spokenAt < READING_MS) return;
+    if (this.#player.isPlaying && !isChanging && nowMs - this.#spokenAt < READING_MS) return;
     this.#spokenAt = nowMs;
     this.#narration.textContent = text;
   }
