@@ -165,7 +165,7 @@ describe.each(Object.entries(ADAPTERS))("%s with a promise of a Clerk", (_, make
   });
 });
 
-describe("unstorage's options", () => {
+describe("unstorage's options", { tags: "slow" }, () => {
   test(
     "give the default TTL to the items that name none",
     story(async (clerk, sleep) => {
@@ -207,7 +207,7 @@ describe("unstorage's options", () => {
     },
   );
 
-  test("name a cluster, to which the driver stays connected only while it is used or watches", { tags: "slow" }, () =>
+  test("name a cluster, to which the driver stays connected only while it is used or watches", () =>
     withNodes(async (cluster) => {
       await cluster.startAll();
       const { addresses: nodes, runtime, secret } = cluster;
@@ -225,8 +225,7 @@ describe("unstorage's options", () => {
       expect(listener.mock.calls).toEqual([["remove", "a"]]);
       await driver.dispose();
       expect(closing).toHaveBeenCalledTimes(2);
-    }),
-  );
+    }));
 });
 
 describe("the rate limit", () => {
@@ -400,7 +399,7 @@ describe("the driver of unstorage", () => {
 
 const SECOND_STORE = "give this one a prefix of its own";
 
-describe.each(Object.entries(ADAPTERS))("%s without a prefix", (kind, make) => {
+describe.each(Object.entries(ADAPTERS))("%s without a prefix", { tags: "slow" }, (kind, make) => {
   /** Keyv gives its store a namespace. */
   const open = (clerk, options = {}) => make(clerk, options, "keyv");
 

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test, vi } from "vitest";
 
 import { concurrencyService } from "../../etcd/concurrency.js";
@@ -41,7 +43,6 @@ function tracked<T>(promise: Promise<T>): { outcome?: T | string } {
 describe("the Lock service", () => {
   test(
     "and the Clerk exclude each other, with rising fencing tokens",
-    { tags: "slow" },
     etcdStory(async ({ clerk, replica, runtime }) => {
       const node = nodeOf(replica(1));
       const native = clerk();
@@ -83,7 +84,6 @@ describe("the Lock service", () => {
 
   test(
     "removes a cancelled waiter, fails one without a lease, and admits the next only after the holder",
-    { tags: "slow" },
     etcdStory(async ({ replica, runtime }) => {
       const node = nodeOf(replica(2));
       const stop = new AbortController();

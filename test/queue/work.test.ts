@@ -160,7 +160,7 @@ describe("order and time", { tags: "slow" }, () => {
     }));
 });
 
-describe("failures", () => {
+describe("failures", { tags: "slow" }, () => {
   test("a task is retried with a doubling backoff under one id, and then becomes a dead letter", () =>
     queueStory(async ({ kv, queue, spawn, sleep }) => {
       const runs = [];
@@ -265,7 +265,7 @@ describe("finish", () => {
     }));
 });
 
-describe("close", () => {
+describe("close", { tags: "slow" }, () => {
   test("it waits for the running tasks, starts no more, and leaves the rest to others at no cost", () =>
     queueStory(async ({ kv, queue, spawn, sleep }) => {
       const first = [];

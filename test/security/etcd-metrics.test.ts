@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { Connection } from "../../etcd/wire/connection.js";

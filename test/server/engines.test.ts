@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 
@@ -69,53 +71,47 @@ describe("two engines", () => {
     expect(await node.clerk.get("k")).toBe("w");
   });
 
-  test(
-    "a node with a different engine is refused and logs why, and the others keep working",
-    { tags: "slow" },
-    async () => {
-      const nodes = await TestNodes.prepare(3, { httpPort: 0 });
-      await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: "paxos" })));
-      await until(WAIT_MS, "the cluster begins", () => nodes.all.every((node) => node.status().isAdmitted));
-      await nodes.stop(1);
-      await nodes.start(1, { engine: "raft", dataDir: scratch() });
-      await using client = connect({ nodes: nodes.addresses });
-      await client.clerk.put("k", "v");
-      expect(await client.clerk.get("k")).toBe("v");
-      const refusal = /runs the engine "paxos", the caller "raft"; all nodes must run the same/;
-      await until(WAIT_MS, "both refusals", () =>
-        nodes
-          .node(1)
-          .status()
-          .peers.every(({ error }) => refusal.test(error ?? "")),
-      );
-      const { host, port } = nodes.node(1).httpAddress!;
-      const ready = await fetch(`http://${host}:${port}/readyz`);
-      expect(ready.status).toBe(503);
-      expect(await ready.text()).toContain("group kv knows no leader");
-      // From then on, a client asks only the nodes that show the identity.
-      await until(WAIT_MS, "the cluster's identity", () =>
-        [2, 3].every((id) => nodes.node(id).status().clusterIdentity),
-      );
-      // Until its next attempt to connect, a peer reports that node 1 is down.
-      const isRefused = (id: number): boolean =>
-        nodes
-          .node(id)
-          .status()
-          .peers.some(({ error }) => error?.includes('runs the engine "raft"'));
-      await until(WAIT_MS, "the peers' refusals", () => [2, 3].every(isRefused));
-      const { out, code } = await kvraft(["status"], {
-        KVRAFT_NODES: nodes.addresses.map(({ id, host: name, port: at }) => `${id}=${name}:${at}`).join(),
-      });
-      expect(code).toBe(1);
-      expect(out.match(/ (raft|paxos) +kv /g)?.map((cell) => cell.trim().split(" ")[0])).toEqual(["paxos", "paxos"]);
-      expect(out).toMatch(/^node 1: .* runs the engine "raft", the caller "paxos"; all nodes must run the same/m);
-      await nodes.stop(1);
-      // The node never joined the cluster, so it has no data to lose.
-      rmSync(join(nodes.dataDir, "node-1"), { recursive: true });
-      const mended = await nodes.start(1, { engine: "paxos" });
-      expect(await mended.clerk.get("k")).toBe("v");
-    },
-  );
+  test("a node with a different engine is refused and logs why, and the others keep working", async () => {
+    const nodes = await TestNodes.prepare(3, { httpPort: 0 });
+    await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: "paxos" })));
+    await until(WAIT_MS, "the cluster begins", () => nodes.all.every((node) => node.status().isAdmitted));
+    await nodes.stop(1);
+    await nodes.start(1, { engine: "raft", dataDir: scratch() });
+    await using client = connect({ nodes: nodes.addresses });
+    await client.clerk.put("k", "v");
+    expect(await client.clerk.get("k")).toBe("v");
+    const refusal = /runs the engine "paxos", the caller "raft"; all nodes must run the same/;
+    await until(WAIT_MS, "both refusals", () =>
+      nodes
+        .node(1)
+        .status()
+        .peers.every(({ error }) => refusal.test(error ?? "")),
+    );
+    const { host, port } = nodes.node(1).httpAddress!;
+    const ready = await fetch(`http://${host}:${port}/readyz`);
+    expect(ready.status).toBe(503);
+    expect(await ready.text()).toContain("group kv knows no leader");
+    // From then on, a client asks only the nodes that show the identity.
+    await until(WAIT_MS, "the cluster's identity", () => [2, 3].every((id) => nodes.node(id).status().clusterIdentity));
+    // Until its next attempt to connect, a peer reports that node 1 is down.
+    const isRefused = (id: number): boolean =>
+      nodes
+        .node(id)
+        .status()
+        .peers.some(({ error }) => error?.includes('runs the engine "raft"'));
+    await until(WAIT_MS, "the peers' refusals", () => [2, 3].every(isRefused));
+    const { out, code } = await kvraft(["status"], {
+      KVRAFT_NODES: nodes.addresses.map(({ id, host: name, port: at }) => `${id}=${name}:${at}`).join(),
+    });
+    expect(code).toBe(1);
+    expect(out.match(/ (raft|paxos) +kv /g)?.map((cell) => cell.trim().split(" ")[0])).toEqual(["paxos", "paxos"]);
+    expect(out).toMatch(/^node 1: .* runs the engine "raft", the caller "paxos"; all nodes must run the same/m);
+    await nodes.stop(1);
+    // The node never joined the cluster, so it has no data to lose.
+    rmSync(join(nodes.dataDir, "node-1"), { recursive: true });
+    const mended = await nodes.start(1, { engine: "paxos" });
+    expect(await mended.clerk.get("k")).toBe("v");
+  });
 });
 
 const WAIT_MS = 15_000;
@@ -128,7 +124,7 @@ function eventsOf(node: KvNode): SnapshotEvent[] {
   return events;
 }
 
-describe("a Paxos cluster reports on its log", { tags: "slow" }, () => {
+describe("a Paxos cluster reports on its log", () => {
   test("status, transfer, snapshots taken and installed, inspect", async () => {
     // An election would add an entry and might replace the leader.
     const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0, electionTimeout: 1000, disk: blockingDisk });

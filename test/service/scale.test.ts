@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 
 import { describe, expect, test } from "vitest";
 
@@ -230,24 +230,20 @@ test("a deposed leader rejects its waiting entries in slices", () =>
   }));
 
 describe("a client", () => {
-  test(
-    "with 100,000 queued reads has few requests in flight, and sends an urgent query at once",
-    { tags: "slow" },
-    () =>
-      story(async ({ runtime }) => {
-        let requests = 0;
-        const call = <R>(_: string, args: unknown): Promise<R> => {
-          requests++;
-          return (args as string[][])[0]?.[0] === "urgent" ? Promise.resolve([Status.ok, 0, [1]] as R) : never();
-        };
-        const options = { name: "Busy", servers: [{ call }], runtime, sizeOf: () => 32 };
-        const client = new Client<never, never, string>(options, { pool: new BatcherPool(options, 8) });
-        for (let i = 0; i < 100_000; i++) void client.query("read");
-        await runtime.clock.sleep(1);
-        expect(requests).toBe(MAX_BATCHERS);
-        expect(await client.query("urgent", { isUrgent: true, timeoutMs: 1 })).toBe(1);
-      }),
-  );
+  test("with 100,000 queued reads has few requests in flight, and sends an urgent query at once", () =>
+    story(async ({ runtime }) => {
+      let requests = 0;
+      const call = <R>(_: string, args: unknown): Promise<R> => {
+        requests++;
+        return (args as string[][])[0]?.[0] === "urgent" ? Promise.resolve([Status.ok, 0, [1]] as R) : never();
+      };
+      const options = { name: "Busy", servers: [{ call }], runtime, sizeOf: () => 32 };
+      const client = new Client<never, never, string>(options, { pool: new BatcherPool(options, 8) });
+      for (let i = 0; i < 100_000; i++) void client.query("read");
+      await runtime.clock.sleep(1);
+      expect(requests).toBe(MAX_BATCHERS);
+      expect(await client.query("urgent", { isUrgent: true, timeoutMs: 1 })).toBe(1);
+    }));
 
   test("moves its long polls to a new leader in slices", () =>
     story(async (ticks) => {

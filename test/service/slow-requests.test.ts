@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 // A client waits for a large request while its server is alive, because another copy would only clog a thin link.
 
 import { expect, test } from "vitest";

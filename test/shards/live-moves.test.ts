@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { afterEach, describe, expect, test, vi } from "vitest";
 
 import { NO_LIMITS } from "../../service/internal.js";
@@ -75,7 +77,6 @@ describe("a live move", () => {
 
   test(
     "throttles a writer that outruns the copy",
-    { tags: "slow" },
     story(async (scene) => {
       const { clock } = scene.runtime;
       const { clerk } = await fill(scene);

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { firstConfig, moveShard, shardOf } from "../../shards/index.js";

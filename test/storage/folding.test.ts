@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 
 import { describe, expect, test } from "vitest";
 

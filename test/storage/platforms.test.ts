@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import cluster from "node:cluster";
 import { once } from "node:events";
 import fs from "node:fs";

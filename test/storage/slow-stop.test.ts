@@ -1,3 +1,4 @@
+// @module-tag slow
 // A clean stop whose last sync is slow, on the real file system and with the file watch that a node uses.
 
 import { readdirSync, readFileSync, renameSync, rmSync } from "node:fs";

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { once } from "node:events";
 import { connect, createServer, Server } from "node:net";
 import { createServer as createTlsServer } from "node:tls";

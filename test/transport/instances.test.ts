@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { Socket } from "node:net";
 
 import { expect, test } from "vitest";

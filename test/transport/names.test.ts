@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import dns from "node:dns";
 import { once } from "node:events";
 import { isIP } from "node:net";

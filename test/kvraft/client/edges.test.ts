@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type Changes, type Clerk } from "../../../kvraft/internal.js";
@@ -11,7 +13,7 @@ const firstOf = async (changes: AsyncIterable<Changes>): Promise<Changes> =>
   (await changes[Symbol.asyncIterator]().next()).value as Changes;
 
 describe("a watch", () => {
-  test("sees the write that its client makes right after it", { tags: "slow" }, () =>
+  test("sees the write that its client makes right after it", () =>
     clerkStory(30, {}, async ({ cluster, clerk }) => {
       await clerk.put("k", "before");
       cluster.network.reliable(false);
@@ -20,8 +22,7 @@ describe("a watch", () => {
       expect(read).toBe("2");
       await clerk.put("k", "3");
       expect(await firstOf(changes)).toMatchObject({ revision: 2, changes: [{ entry: { value: "1" } }] });
-    }),
-  );
+    }));
 
   test("holds up no write once it is aborted, and a write that waited for it can time out", () =>
     clerkStory(3, {}, async ({ cluster, clerk, runtime }) => {
@@ -38,7 +39,7 @@ describe("a watch", () => {
       expect(await clerk.get("k")).toBe("patient");
     }));
 
-  test("outlasts many changes and the crash of its leader, though snapshots must be small", { tags: "slow" }, () =>
+  test("outlasts many changes and the crash of its leader, though snapshots must be small", () =>
     clerkStory(3, { maxRaftState: 1000 }, async ({ cluster, clerk, runtime }) => {
       const seen = firstOf(clerk.watch("a/"));
       for (let i = 0; i < 100; i++) await clerk.put("other", String(i));
@@ -46,8 +47,7 @@ describe("a watch", () => {
       await runtime.clock.sleep(10_000);
       await clerk.put("a/1", "v");
       expect(await seen).toMatchObject({ revision: 101 });
-    }),
-  );
+    }));
 
   test("resumes from what a small snapshot has kept", async () => {
     const store = new KvStore(5000);

@@ -1,3 +1,4 @@
+// @module-tag slow
 // A server of 0.13.0 may serve below cluster version 6. The Clerk then fails each call whose result could be wrong.
 // These tests change the replies of a current server into those of such a server.
 

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Calls that would lose something silently, or fail without saying why.
 import { runInNewContext } from "node:vm";
 

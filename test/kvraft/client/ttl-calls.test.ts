@@ -1,3 +1,4 @@
+// @module-tag slow
 // The calls that set, keep and report a key's TTL, and lists in reverse.
 import { describe, expect, test } from "vitest";
 

@@ -1,3 +1,4 @@
+// @module-tag slow
 // What packed pages promise beyond the results of commands: memory, privacy of deleted values, and snapshots that are
 // validated.
 import { describe, expect, test, vi } from "vitest";
@@ -35,19 +36,15 @@ function mixedWrites(count: number): WriteOp[] {
 }
 
 describe("memory", () => {
-  test.each([0, 100, 1000])(
-    "pages with values of %i bytes stay near the count, and shrink after deletes",
-    { tags: "slow" },
-    (bytes) => {
-      const { store, apply } = stampedStore();
-      for (const i of range(5000)) apply([OpKind.put, keyOf(i), "x".repeat(bytes)]);
-      expect(pageBytesOf(store)).toBeLessThan(1.1 * store.bytes);
-      for (const i of range(5000)) if (i % 50 > 0) apply([OpKind.delete, keyOf(i)]);
-      expect(pageBytesOf(store)).toBeLessThan(1.8 * store.bytes);
-      apply([OpKind.deleteRange, "", "", ""]);
-      expect(pageBytesOf(store)).toBe(0);
-    },
-  );
+  test.each([0, 100, 1000])("pages with values of %i bytes stay near the count, and shrink after deletes", (bytes) => {
+    const { store, apply } = stampedStore();
+    for (const i of range(5000)) apply([OpKind.put, keyOf(i), "x".repeat(bytes)]);
+    expect(pageBytesOf(store)).toBeLessThan(1.1 * store.bytes);
+    for (const i of range(5000)) if (i % 50 > 0) apply([OpKind.delete, keyOf(i)]);
+    expect(pageBytesOf(store)).toBeLessThan(1.8 * store.bytes);
+    apply([OpKind.deleteRange, "", "", ""]);
+    expect(pageBytesOf(store)).toBe(0);
+  });
 
   test.each([2, 3, 4])("an overwritten key counts as much as a new one, at cluster version %i", (rules) => {
     const countsAfter = (...puts: WriteOp[]): number[] => {
@@ -139,7 +136,7 @@ describe("snapshots", () => {
     ["keys of every kind", [], 2],
     ["a TTL with a second key", [[OpKind.put, "second", "", 2 ** 51 + 2]], 1],
     ["keys that await collection", [[OpKind.deleteRange, "key/", "key/8", ""]], 0],
-  ])("restore %s", { tags: "slow" }, (_, further, pages) => {
+  ])("restore %s", (_, further, pages) => {
     const { store, apply } = stampedStore();
     store.hooks.onWork = () => {};
     for (const op of [...mixedWrites(3000), ...further]) apply(op);
@@ -168,7 +165,6 @@ describe("snapshots", () => {
 
   test.each(FIRST_SEEDS.flatMap((seed) => [["itemPage", seed] as const, ["ttlPage", seed] as const]))(
     "a fuzzed %s is refused, or gives a store that works (seed %i)",
-    { tags: "slow" },
     (name, seed) => {
       const { store, apply } = stampedStore();
       for (const op of mixedWrites(30)) apply(op);

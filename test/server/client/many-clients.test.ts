@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 
 import { expect, test } from "vitest";
 

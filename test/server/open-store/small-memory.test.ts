@@ -1,3 +1,4 @@
+// @module-tag slow
 // Without a disk, a store needs up to six times its state, so it is full at an eighth of the memory.
 
 import { expect, test } from "vitest";

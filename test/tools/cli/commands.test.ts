@@ -210,7 +210,7 @@ describe("commands against a cluster", () => {
   });
 });
 
-describe("errors", () => {
+describe("errors", { tags: "slow" }, () => {
   test("no cluster is given", async () => {
     // The clone may have the files of a `kvraft cluster`, which the command would find.
     const clone = process.cwd();

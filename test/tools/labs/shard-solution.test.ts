@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import type { Lab } from "../../../tools/labs/lab.js";
@@ -90,18 +92,14 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
 };
 
 // Without a planted mistake, the solution passes every test.
-for (const suite of suites) runSuite(suite, student, ["slow"]);
+for (const suite of suites) runSuite(suite, student);
 
 test("every mistake that can be planted has a test that must catch it", () => {
   expect(Object.keys(CAUGHT).sort()).toEqual(literalsOfType("test/tools/labs/shard-solution/mistakes.ts", "Mistake"));
 });
 
-test.each(Object.entries(CAUGHT))(
-  "the shard labs catch that %s",
-  { tags: "slow" },
-  async (mistake, [title, expected]) => {
-    const report = await reportOf(mistake as Mistake, title);
-    expect(report).toMatch(expected);
-    expect(report).toMatch(/The owners of shard \d+:\n +from configuration \d+: group \d+\n/);
-  },
-);
+test.each(Object.entries(CAUGHT))("the shard labs catch that %s", async (mistake, [title, expected]) => {
+  const report = await reportOf(mistake as Mistake, title);
+  expect(report).toMatch(expected);
+  expect(report).toMatch(/The owners of shard \d+:\n +from configuration \d+: group \d+\n/);
+});

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { describePlan } from "../../../tools/cli/sweep/format.js";
@@ -43,7 +45,7 @@ describe("scale loads", () => {
     }
   });
 
-  test("the visualizer shows the clients of a load", { tags: "slow" }, async () => {
+  test("the visualizer shows the clients of a load", async () => {
     const plan = { ...generatePlan(SEED, "raft", "watched"), faults: [], chaosMs: 100 };
     const { outcome, record } = await recordPlan(plan);
     expect(outcome.violation).toBeNull();
@@ -68,7 +70,6 @@ describe("scale loads", () => {
 
   test.each(SCENARIO_MARKS)(
     "the scenario %s violates no invariant on either engine, and reaches %s",
-    { tags: "slow" },
     async (scenario, mark, description) => {
       const reached = new Set<string>();
       for (const [seed, engine] of [[1, "raft"] as const, [2, "paxos"] as const]) {
@@ -82,7 +83,7 @@ describe("scale loads", () => {
     },
   );
 
-  test("in the etcd load, a TTL also runs while its put waits at the leader", { tags: "slow" }, async () => {
+  test("in the etcd load, a TTL also runs while its put waits at the leader", async () => {
     // In each round, one call opens the session, the disks hang under the next, and the third waits for that one.
     // About one call in eight is a put with a TTL.
     const hangs = Array.from({ length: 30 }, (_, round) => 3000 * (round + 1));
@@ -103,7 +104,7 @@ describe("scale loads", () => {
     }
   });
 
-  test("the visualizer describes etcd's commands", { tags: "slow" }, async () => {
+  test("the visualizer describes etcd's commands", async () => {
     const { outcome, record } = await recordPlan({ ...generatePlan(SEED, "raft", "etcd"), faults: [] });
     expect(outcome.violation).toBeNull();
     expect(JSON.stringify(record)).toMatch(/compare ~[^"]*: put ~/);

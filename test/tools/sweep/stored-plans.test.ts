@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -62,7 +64,7 @@ describe("a failure", () => {
 });
 
 describe("--plans", () => {
-  test("runs a fleet beside another kind of plan, and prints JSON", { tags: "slow" }, async () => {
+  test("runs a fleet beside another kind of plan, and prints JSON", async () => {
     store("a.json", passing);
     store("b.json", { ...generateFleetPlan(1, "paxos"), about: "A fleet without steps.", steps: [] });
     const { code, out } = await replay("--json");

@@ -1,5 +1,3 @@
-// @module-tag slow
-
 import { describe, expect, test, vi } from "vitest";
 
 import { Watches } from "../../../../kvraft/client/watches/watch.js";
@@ -14,6 +12,7 @@ async function nextOf(items) {
 describe("follow", () => {
   test(
     "yields the keys at once, and each revision as a whole, through a failover",
+    { tags: "slow" },
     nodeStory(async (cluster, leader, clerk) => {
       await clerk.put("config/a", "1");
       const items = clerk.follow("config/")[Symbol.asyncIterator]();
@@ -94,6 +93,7 @@ describe("follow", () => {
 
   test(
     "ends with its signal, and needs a folder in a sharded store",
+    { tags: "slow" },
     shardedStory(async (nodes) => {
       const { clerk } = await nodes.startStore();
       const stop = new AbortController();

@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 
 // Watches and lock waiters share one stream per client. These tests count requests, bytes and subscriptions.
 
@@ -42,7 +42,7 @@ describe.each([RAFT, PAXOS])("$name", ({ make }) => {
       expect(await revisionOf(watch)).toBe(21);
     }));
 
-  test("waiters keep their order through a failover, and cancelled ones are skipped", { tags: "slow" }, () =>
+  test("waiters keep their order through a failover, and cancelled ones are skipped", () =>
     clerkStory(3, engine, async (world) => {
       const { clerk, cluster, runtime } = world;
       const held = await otherClerk(world).lock("door");
@@ -60,10 +60,9 @@ describe.each([RAFT, PAXOS])("$name", ({ make }) => {
       await held.release();
       await outcome;
       expect(order).toEqual([...waiters.keys()].filter((i) => i % 3 !== 0));
-    }),
-  );
+    }));
 
-  test("5,000 watches take a few requests, and each gets its changes once through a failover", { tags: "slow" }, () =>
+  test("5,000 watches take a few requests, and each gets its changes once through a failover", () =>
     clerkStory(1, engine, async (world) => {
       const { clerk, cluster, runtime, tap } = world;
       const watches = Array.from({ length: 5000 }, (_, i) => open(clerk, i % 2 === 0 ? "all/" : `one/${i}/`));
@@ -77,8 +76,7 @@ describe.each([RAFT, PAXOS])("$name", ({ make }) => {
       }
       expect(await revisionOf(watches[7]!)).toBe(2);
       expect(tap.calls.length).toBeLessThan(100);
-    }),
-  );
+    }));
 });
 
 test("traffic on other keys does not end a watch whose reader is busy", () =>
@@ -91,7 +89,7 @@ test("traffic on other keys does not end a watch whose reader is busy", () =>
     expect(await revisionOf(watch)).toBe(22);
   }));
 
-test("a watch that is not read buffers a few megabytes, then catches up from the history", { tags: "slow" }, () =>
+test("a watch that is not read buffers a few megabytes, then catches up from the history", () =>
   clerkStory(1, { size: 1 }, async (world) => {
     const { clerk, runtime, tap } = world;
     const watch = open(clerk, "k");
@@ -101,8 +99,7 @@ test("a watch that is not read buffers a few megabytes, then catches up from the
     await runtime.clock.sleep(1000);
     expect([receivedBytes < 6 * MIB, watchersIn(world)]).toEqual([true, 0]);
     for (let revision = 1; revision <= 12; revision++) expect(await revisionOf(watch)).toBe(revision);
-  }),
-);
+  }));
 
 test.each([
   ["catches up from the history", 16 * MIB, 12],
@@ -242,7 +239,7 @@ describe("beside a backlog of 40 MB", () => {
     ["a new watch", newWatcher, false],
     ["a new watch from a list's revision", watcher(0), false],
     ["a new watch that has missed a small change", watcher(1), false],
-  ])("%s waits for a reply or two, and the backlog loses nothing", { tags: "slow" }, (_, party, isEarly) =>
+  ])("%s waits for a reply or two, and the backlog loses nothing", (_, party, isEarly) =>
     clerkStory(1, { size: 1 }, async (world) => {
       const { clerk, runtime } = world;
       const other = otherClerk(world);
@@ -293,7 +290,7 @@ test("a steady flow of small changes does not starve a backlog, and a failover i
     expect(received).toEqual({ settled: true });
   }));
 
-test("a lock waiter does not wait for the backlogs of other clients", { tags: "slow" }, () =>
+test("a lock waiter does not wait for the backlogs of other clients", () =>
   clerkStory(1, { size: 1 }, async (world) => {
     const { clerk, runtime } = world;
     const held = await clerk.lock("door");
@@ -308,8 +305,7 @@ test("a lock waiter does not wait for the backlogs of other clients", { tags: "s
     await Promise.all([clerk.put("k", new Uint8Array(MIB)), held.release()]);
     await waiting;
     expect(events).toBeLessThan(10);
-  }),
-);
+  }));
 
 test("after a failover a lock waiter subscribes before the watches", () =>
   clerkStory(1, { size: 1 }, async (world) => {
@@ -395,26 +391,22 @@ test.each([
   expect(isStreamQuery(query)).toBe(false);
 });
 
-test.each([1, 5])(
-  "a waiter for one of %i permits costs the same in a queue of 20 and of 1,000",
-  { tags: "slow" },
-  async (permits) => {
-    const costs: number[] = [];
-    for (const count of [20, 1000]) {
-      await clerkStory(1, { size: 1 }, async ({ clerk, runtime, tap }) => {
-        let bytes = 0;
-        let holders = 0;
-        tap.onReply = (reply, { args }) => ((bytes += encode([args, reply]).length), reply);
-        const task = async () => {
-          await using _lock = await clerk.semaphore("api", permits, { ttlMs: 600_000 });
-          expect(++holders).toBeLessThanOrEqual(permits);
-          await runtime.clock.sleep(runtime.random.int(1, 5));
-          holders--;
-        };
-        await Promise.all(Array.from({ length: count }, task));
-        costs.push(bytes / count);
-      });
-    }
-    expect(costs[1]! / costs[0]!).toBeLessThan(1.3);
-  },
-);
+test.each([1, 5])("a waiter for one of %i permits costs the same in a queue of 20 and of 1,000", async (permits) => {
+  const costs: number[] = [];
+  for (const count of [20, 1000]) {
+    await clerkStory(1, { size: 1 }, async ({ clerk, runtime, tap }) => {
+      let bytes = 0;
+      let holders = 0;
+      tap.onReply = (reply, { args }) => ((bytes += encode([args, reply]).length), reply);
+      const task = async () => {
+        await using _lock = await clerk.semaphore("api", permits, { ttlMs: 600_000 });
+        expect(++holders).toBeLessThanOrEqual(permits);
+        await runtime.clock.sleep(runtime.random.int(1, 5));
+        holders--;
+      };
+      await Promise.all(Array.from({ length: count }, task));
+      costs.push(bytes / count);
+    });
+  }
+  expect(costs[1]! / costs[0]!).toBeLessThan(1.3);
+});

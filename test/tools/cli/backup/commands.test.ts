@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { createHash } from "node:crypto";
 import { copyFileSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -41,47 +43,39 @@ const failureOf = (stream: AsyncIterable<Uint8Array>): Promise<string> =>
     ({ code, message }) => `${code} ${message}`,
   );
 
-test.each(ENGINE_NAMES)(
-  "a stopped node's snapshot and log are read, and nothing is written (%s)",
-  { tags: "slow" },
-  async (engine) => {
-    const nodes = await TestNodes.start(1, { engine });
-    const node = nodes.node(1);
-    await node.clerk.put("a", "in the snapshot");
-    await node.snapshot("kv");
-    await node.clerk.put("b", "in the log");
-    expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
-    await nodes.stop(1);
-    const before = listing(nodes.dataDir);
-    const file = join(scratch(), "kv.backup");
-    const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
-    expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
-    expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
-    expect(listing(nodes.dataDir)).toEqual(before);
-    expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
-  },
-);
+test.each(ENGINE_NAMES)("a stopped node's snapshot and log are read, and nothing is written (%s)", async (engine) => {
+  const nodes = await TestNodes.start(1, { engine });
+  const node = nodes.node(1);
+  await node.clerk.put("a", "in the snapshot");
+  await node.snapshot("kv");
+  await node.clerk.put("b", "in the log");
+  expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
+  await nodes.stop(1);
+  const before = listing(nodes.dataDir);
+  const file = join(scratch(), "kv.backup");
+  const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
+  expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
+  expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
+  expect(listing(nodes.dataDir)).toEqual(before);
+  expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
+});
 
-test.each([false, true])(
-  "a restore and a copy mention users only if one was added (%s)",
-  { tags: "slow" },
-  async (hasUser) => {
-    const secret = "the secret of the restored users";
-    const nodes = await TestNodes.start(1, { secret });
-    await using client = connect({ nodes: nodes.addresses, secret });
-    await client.clerk.put("k", "v");
-    if (hasUser) await client.users.set("web", { read: ["app/"] });
-    const file = join(scratch(), "kv.backup");
-    writeFileSync(file, await collect(client.backup()));
-    const { code, out } = await kvraft(["restore", file, "--data-dir", scratch()]);
-    expect([code, out.includes("these users exist")]).toEqual([0, hasUser]);
+test.each([false, true])("a restore and a copy mention users only if one was added (%s)", async (hasUser) => {
+  const secret = "the secret of the restored users";
+  const nodes = await TestNodes.start(1, { secret });
+  await using client = connect({ nodes: nodes.addresses, secret });
+  await client.clerk.put("k", "v");
+  if (hasUser) await client.users.set("web", { read: ["app/"] });
+  const file = join(scratch(), "kv.backup");
+  writeFileSync(file, await collect(client.backup()));
+  const { code, out } = await kvraft(["restore", file, "--data-dir", scratch()]);
+  expect([code, out.includes("these users exist")]).toEqual([0, hasUser]);
 
-    const warnings: string[] = [];
-    const flags = { dataDir: scratch(), size: 1, port: 0, host: "127.0.0.1" } as ClusterFlags;
-    await copyStore(file, flags, { ...processOutside, err: (text) => void warnings.push(text) });
-    expect(warnings).toEqual(hasUser ? [expect.stringContaining("the copy's 1 user ")] : []);
-  },
-);
+  const warnings: string[] = [];
+  const flags = { dataDir: scratch(), size: 1, port: 0, host: "127.0.0.1" } as ClusterFlags;
+  await copyStore(file, flags, { ...processOutside, err: (text) => void warnings.push(text) });
+  expect(warnings).toEqual(hasUser ? [expect.stringContaining("the copy's 1 user ")] : []);
+});
 
 test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine) => {
   const expected = JSON.parse(readFileSync(`${OLD}/${engine}.json`, "utf8")) as Record<
@@ -96,7 +90,6 @@ test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine
 
 test.each(ENGINE_NAMES)(
   "the directory of a restored node is read, so a second loss has a way out (%s)",
-  { tags: "slow" },
   async (engine) => {
     await using old = await openStore();
     await old.put("a", "before");
@@ -159,7 +152,7 @@ test("a Paxos log is taken up to its first hole", async () => {
   expect(entries.map(([term, type, data]) => [term, type, ...data].join())).toEqual(["5,0,1", "5,0,2"]);
 });
 
-test("a directory whose snapshot and log are read back from their files is taken whole", { tags: "slow" }, async () => {
+test("a directory whose snapshot and log are read back from their files is taken whole", async () => {
   const dataDir = scratch();
   const store = await openStore({ dataDir, maxRaftState: 2_000_000 });
   const contents = Object.fromEntries(Array.from("abcdefgh").map((key) => [key, key.repeat(500_000)]));
@@ -283,29 +276,25 @@ test("--keep removes the oldest backups by number, only its own, and none after 
   expect(readdirSync(dir).sort()).toEqual([...kept, expect.stringMatching(/^kvraft-000010-\d{8}T\d{6}Z\.backup$/)]);
 });
 
-test.each(["kvraft", "etcd"])(
-  "--keep removes no backup of another cluster, in the format %s",
-  { tags: "slow" },
-  async (format) => {
-    const dir = scratch();
-    const dataDir = scratch();
-    const backUp = () => kvraft(["backup", dir, "--keep", "2", "--format", format, "--data-dir", dataDir]);
-    await kvraft(["put", "orders/7", "paid", "--data-dir", dataDir]);
-    for (let i = 0; i < 3; i++) expect((await backUp()).err).not.toContain("another cluster");
-    const good = readdirSync(dir).sort();
-    expect(good).toEqual([expect.stringMatching(/^kvraft-000002-/), expect.stringMatching(/^kvraft-000003-/)]);
+test.each(["kvraft", "etcd"])("--keep removes no backup of another cluster, in the format %s", async (format) => {
+  const dir = scratch();
+  const dataDir = scratch();
+  const backUp = () => kvraft(["backup", dir, "--keep", "2", "--format", format, "--data-dir", dataDir]);
+  await kvraft(["put", "orders/7", "paid", "--data-dir", dataDir]);
+  for (let i = 0; i < 3; i++) expect((await backUp()).err).not.toContain("another cluster");
+  const good = readdirSync(dir).sort();
+  expect(good).toEqual([expect.stringMatching(/^kvraft-000002-/), expect.stringMatching(/^kvraft-000003-/)]);
 
-    rmSync(join(dataDir, "node-1"), { recursive: true });
-    await (await openStore({ dataDir })).close();
-    const warning = `2 files that may be of another cluster, such as ${good[1]}`;
-    for (let i = 0; i < 3; i++) expect((await backUp()).err).toContain(warning);
-    expect(readdirSync(dir).sort()).toEqual([
-      ...good,
-      expect.stringMatching(/^kvraft-000005-/),
-      expect.stringMatching(/^kvraft-000006-/),
-    ]);
-  },
-);
+  rmSync(join(dataDir, "node-1"), { recursive: true });
+  await (await openStore({ dataDir })).close();
+  const warning = `2 files that may be of another cluster, such as ${good[1]}`;
+  for (let i = 0; i < 3; i++) expect((await backUp()).err).toContain(warning);
+  expect(readdirSync(dir).sort()).toEqual([
+    ...good,
+    expect.stringMatching(/^kvraft-000005-/),
+    expect.stringMatching(/^kvraft-000006-/),
+  ]);
+});
 
 test.each(["kvraft", "etcd"])("--keep removes nothing for a cluster without an identity (%s)", async (format) => {
   const dir = scratch();

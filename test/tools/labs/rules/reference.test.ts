@@ -1,4 +1,4 @@
-// @module-tag quick
+// @module-tag slow
 
 // The rule tests on the labs' reference solution. Each title says so: "rule: ... (2A, examples/minimal)".
 
