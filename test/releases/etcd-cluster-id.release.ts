@@ -1,4 +1,4 @@
-// A new cluster's etcd id comes from its identity, whereas 0.13.0 derives it from the cluster's name.
+// etcd's clients list their keys again if the cluster's id changes.
 import { expect, test } from "vitest";
 
 import { freePorts } from "../harness/process/nodes.js";
@@ -22,20 +22,14 @@ async function begin(build: Build) {
   return { cluster, ids: async () => [...new Set(await Promise.all(ports.map(idOn)))] };
 }
 
-test("an upgrade keeps a cluster's etcd id, and a rollback changes that of a new cluster until the next upgrade", async () => {
-  const existing = await begin(latest);
-  const idByName = await existing.ids();
-  for (const id of existing.cluster.ids) {
-    await existing.cluster.restartWith(id, current);
-    expect(await existing.ids()).toEqual(idByName);
+test("a cluster keeps its etcd id through a rolling upgrade and a rollback", async () => {
+  const { cluster, ids } = await begin(latest);
+  const first = await ids();
+  expect(first).toHaveLength(1);
+  for (const build of [current, latest]) {
+    for (const id of cluster.ids) {
+      await cluster.restartWith(id, build);
+      expect(await ids()).toEqual(first);
+    }
   }
-
-  const { cluster, ids } = await begin(current);
-  const ownId = await ids();
-  expect(ownId).toHaveLength(1);
-  expect(ownId).not.toEqual(idByName);
-  for (const id of cluster.ids) await cluster.restartWith(id, latest);
-  expect(await ids()).toEqual(idByName);
-  for (const id of cluster.ids) await cluster.restartWith(id, current);
-  expect(await ids()).toEqual(ownId);
 });

@@ -1,4 +1,4 @@
-// The queue uses no new command, so it works on nodes of the latest release, and through their upgrade.
+// The queue works on nodes of the latest release, and through their upgrade.
 import { expect, test } from "vitest";
 
 import { until } from "../harness/waiting.js";

@@ -6,28 +6,7 @@ import { current, latest, type Build, type Damage } from "./build.js";
 import { surfaceOf } from "./surface.js";
 
 /** The lines that are gone on purpose. The changelog has the upgrade step of each. */
-const ANNOUNCED: readonly string[] = [
-  // The manual and the examples have these words, but mean something else.
-  "export: function votesIn of kvraft/paxos",
-  "export: type Vote of kvraft/paxos",
-  "export: type Result of kvraft/service",
-  "export: type Query of kvraft/kvraft",
-  "export: function inspect of kvraft/server",
-  // The tour links to this class's source, and no page imports it.
-  "export: function KvStore of kvraft/kvraft",
-  // No page names these classes.
-  ...["BadMessage", "Forwarded", "InspectorMissing", "LostAnswer", "Record", "RefusedMessage"].flatMap((name) => [
-    `error class: ${name}Error`,
-    `base class: ${name}Error extends KvraftError`,
-  ]),
-  // These were deprecated.
-  ...["serve --timeout", "serve --learning-interval", "serve --follower-rest", "check --timeout-ms"].map(
-    (flag) => `flag: kvraft ${flag} <value>`,
-  ),
-  ...["holds", "journal", "state.hardState", "state.hardState.term", "state.hardState.votedFor"].map(
-    (field) => `field: kvraft inspect --json [].${field}`,
-  ),
-];
+const ANNOUNCED: readonly string[] = [];
 
 let released: Promise<Set<string>> | undefined;
 

@@ -76,6 +76,7 @@ const SINCE = {
   "sharded-paxos": "0.2.0",
   "random-moves": "0.2.0",
   shared: "0.6.0",
+  queues: "0.14.0",
 } as const;
 
 /** The kinds that only one release has. */

@@ -119,6 +119,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 6,
   },
+  {
+    name: "0.14.0",
+    version: "0.14.0",
+    commit: "82ee2185b7c2852ed539170c42c308b8538ceb93",
+    dataFormat: 2,
+    clusterVersion: 6,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */

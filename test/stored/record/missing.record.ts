@@ -15,6 +15,7 @@ import { recordBackups, recordCluster, recordHeld, recordMembers } from "./clust
 import { recordRandomLog, recordRandomMoves } from "./logs.js";
 import type { Writer } from "./old-cluster.js";
 import { recordCallbacks, recordDamagedText, recordStore } from "./programs.js";
+import { recordQueues } from "./queues.js";
 import { recordSharded, recordShardedBackup } from "./shards.js";
 import { recordTranscripts } from "./transcripts.js";
 
@@ -35,6 +36,7 @@ const RECORDERS: Record<Kind, (writer: Writer, engine: EngineName) => Promise<Im
   "random-moves": recordRandomMoves,
   "damaged-text": recordDamagedText,
   held: recordHeld,
+  queues: recordQueues,
 };
 
 const damagesText = process.versions.node.localeCompare("25.4", "en", { numeric: true }) >= 0;

@@ -12,7 +12,7 @@ import { writeSample, type Sample } from "../sample.js";
 import { LIMIT, readView, WAIT_MS } from "../view.js";
 import { OldCluster, type Writer } from "./old-cluster.js";
 
-function storeImage(name: string, dataDir: string, options: Partial<NodeOptions>, answers: Answers): Image {
+export function storeImage(name: string, dataDir: string, options: Partial<NodeOptions>, answers: Answers): Image {
   const node = { address: { id: 1, host: "127.0.0.1", port: 0 }, options, files: copyFiles(dataDir) };
   return { name, timeOfDayMs: Date.now(), program: "openStore", clusters: [[node]], answers };
 }
