@@ -77,7 +77,7 @@ export { Surveyor } from "./client/surveyor.js";
 export { fromJson } from "./client/json.js";
 
 // For the work queue, which checks its arguments and treats errors as the Clerk does.
-export { checkCallback, closeOptionsOf } from "./client/arguments.js";
+export { checkCallback } from "./client/arguments.js";
 export { newLeaseId } from "./client/ids.js";
 export { codeOf, isFatal } from "./client/jobs/reporter.js";
 export { toJson } from "./client/json.js";

@@ -1,7 +1,7 @@
 // The result of `Queue.work`. It works one shift (shift.ts) after another, until it is closed.
 
-import { bindMethods, closeOptionsOf, LeaseEndedError } from "../kvraft/internal.js";
-import { errorBeforeStart, Internal, InvalidArgumentError, withDeadline, type CallOptions } from "../runtime/index.js";
+import { bindMethods, LeaseEndedError } from "../kvraft/internal.js";
+import { closeOptionsOf, Internal, withDeadline, type CallOptions } from "../runtime/index.js";
 import { untilAborted, type QueueContext, type WorkerContext } from "./context.js";
 import type { Worker } from "./contract.js";
 import type { WorkSettings } from "./options.js";
@@ -44,16 +44,12 @@ export class QueueWorker implements Worker {
     await this.#shift.run();
   }
 
-  async close(given?: CallOptions, ...surplus: unknown[]): Promise<void> {
-    const options = closeOptionsOf(given, surplus) ?? {};
-    const refusal = errorBeforeStart("close", options);
-    if (refusal instanceof InvalidArgumentError) throw refusal;
-
+  async close(argument?: CallOptions): Promise<void> {
     const { runtime } = this.#context;
     this.#closing.abort();
     runtime[Internal.processRef]?.ref();
     try {
-      await withDeadline(runtime.clock, "close", options, this.#ended);
+      await withDeadline(runtime.clock, "close", closeOptionsOf(argument), this.#ended);
     } catch (error) {
       this.#shift?.end(new LeaseEndedError("work"));
       throw error;

@@ -4,7 +4,14 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import { CALL_OPTIONS, checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
+import {
+  closeOptionsOf,
+  CALL_OPTIONS,
+  checkOptions,
+  InvalidArgumentError,
+  KvraftError,
+  type CallOptions,
+} from "../runtime/index.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { Loading } from "./protocol/loading.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
@@ -189,15 +196,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    * times the duration of its last sync. Acknowledged writes are durable. Repeated calls return the same promise.
    * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */
-  close(options: CloseOptions = {}): Promise<void> {
-    try {
-      // If this method is the listener of a signal, its argument is the signal's name, such as "SIGTERM".
-      if (typeof options === "string" && /^SIG[A-Z0-9]+$/.test(options)) return this.close();
-      checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
-    } catch (error) {
-      return Promise.reject(error);
-    }
-    const { timeoutMs = this.#parts.config.closeTimeout, diskTimeoutMs } = options;
+  close(options?: CloseOptions): Promise<void> {
+    const limits = closeOptionsOf(options, ["timeoutMs", "diskTimeoutMs"]);
+    const { timeoutMs = this.#parts.config.closeTimeout, diskTimeoutMs } = limits;
     return this.#parts.close(timeoutMs, diskTimeoutMs);
   }
 

@@ -77,21 +77,6 @@ export function checkArguments(
   checkCallback("onRevision", (options as { onRevision?: unknown }).onRevision);
 }
 
-/** Whether the argument is the name of a process signal, such as "SIGTERM". */
-export function isSignalName(argument: unknown): boolean {
-  return typeof argument === "string" && /^SIG[A-Z0-9]+$/.test(argument);
-}
-
-/**
- * Checks the arguments of a `close`, and returns its options. A program may use `close` as a signal handler, to which
- * Node passes a signal's name and number.
- */
-export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unknown[]): T | undefined {
-  if (isSignalName(options)) return undefined;
-  checkArguments("close", options, Known.call, surplus);
-  return options;
-}
-
 export function checkCallback(name: string, callback: unknown): void {
   const isGiven = callback !== undefined && callback !== null;
   if (isGiven && typeof callback !== "function") throw mustBe(name, "a function", callback);

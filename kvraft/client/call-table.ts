@@ -8,9 +8,9 @@
 // An interceptor that delays a call must delay the later ones too, or they would overtake it. The chain is in
 // core.ts.
 
-import { rejectAtCaller, type CallOptions } from "../../runtime/index.js";
+import { closeOptionsOf, rejectAtCaller, type CallOptions } from "../../runtime/index.js";
 import { isArrayCallback } from "../surplus-arguments.js";
-import { checkArguments, isSignalName, Known, refuseListener, refuseWork } from "./arguments.js";
+import { checkArguments, Known, refuseListener, refuseWork } from "./arguments.js";
 import type { Clerk } from "./contract.js";
 
 /** One row of the table: what interceptors need to know about a method. */
@@ -144,12 +144,12 @@ function failsBeforeStart(options: CallOptions | undefined): boolean {
 
 /**
  * Drops the extra arguments that a method gets when a program uses it as a callback: the index and the array in
- * `keys.map(kv.get)`, and the signal's name and number in `process.on("SIGTERM", kv.close)`.
+ * `keys.map(kv.get)`, and whatever `close` gets instead of options.
  */
 function dropCallbackArguments({ facts, args }: MethodCall): void {
   const [first, index, array] = args;
-  if (facts.closes && isSignalName(first)) {
-    args.length = 0;
+  if (facts.closes) {
+    args.splice(0, args.length, closeOptionsOf(first as CallOptions));
   } else if (isArrayCallback(first, index, array)) {
     args.length = 1;
   }

@@ -1,4 +1,4 @@
-import { CALL_OPTIONS, checkOptions, closeWithin, ignoreExpected, type CallOptions } from "../../runtime/index.js";
+import { closeOptionsOf, checkOptions, closeWithin, ignoreExpected, type CallOptions } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   Client,
@@ -83,8 +83,8 @@ export class Clerks implements AsyncDisposable {
    * Closes all clerks, and then their sessions. If the timeout or the signal ends the wait, the pending calls fail with
    * `STOPPED`, and nothing more is sent.
    */
-  async close(options: CallOptions = {}): Promise<void> {
-    checkOptions("close", options, CALL_OPTIONS);
+  async close(argument?: CallOptions): Promise<void> {
+    const options = closeOptionsOf(argument);
     const close = (): Promise<void> => {
       for (const core of this.#openClerks) core.closeLeasesAndWatches(options);
       return (this.#closing ??= this.#closeAll());

@@ -3,6 +3,7 @@
 
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import {
+  closeOptionsOf,
   CALL_OPTIONS,
   checkOptions,
   checkSettingNames,
@@ -167,14 +168,8 @@ export class PaxosClient implements AsyncDisposable {
    * Rejects further items, sends the buffers, waits up to `timeoutMs` (default 10 s) for the results, and closes the
    * connections. Items still pending then fail with CLOSED. Repeated calls return the same promise.
    */
-  close(options: CallOptions = {}): Promise<void> {
-    try {
-      // This accepts null too, which `checkOptions` would reject.
-      checkOptions("close", options ?? undefined, CALL_OPTIONS);
-    } catch (error) {
-      return Promise.reject(error);
-    }
-    this.#closing ??= this.#close(options);
+  close(options?: CallOptions): Promise<void> {
+    this.#closing ??= this.#close(closeOptionsOf(options));
     return this.#closing;
   }
 

@@ -3,7 +3,7 @@
 
 import { EventEmitter } from "node:events";
 
-import { checkIsOptions, checkOptions, InvalidArgumentError } from "../../runtime/index.js";
+import { checkIsOptions, InvalidArgumentError } from "../../runtime/index.js";
 import type { CloseOptions, NodeOptions } from "../parts/node-options.js";
 import { ConfigError } from "../config/error.js";
 import type { NodeConfig } from "../config/settings.js";
@@ -144,7 +144,6 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
 
   /** Shuts the node down gracefully; see `KvNode.close`. */
   async close(options?: CloseOptions): Promise<void> {
-    checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
     const node = await this.#starting?.catch(() => undefined);
     await node?.close(options);
   }

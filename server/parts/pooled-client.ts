@@ -7,7 +7,7 @@
 import { KV_SERVICE, sizeOf, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
 import type { Query, QueryResult, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import { closeOptionsOf, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from "../../service/internal.js";
 
 /**
@@ -73,8 +73,8 @@ export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResul
   }
 
   /** Waits for the pending calls, and then ends the pool's sessions. */
-  override close(options: CallOptions = {}): Promise<void> {
+  override close(options?: CallOptions): Promise<void> {
     const closed = super.close().then(() => this.#pool.close());
-    return withDeadline(this.#clock, "close", options, closed);
+    return withDeadline(this.#clock, "close", closeOptionsOf(options), closed);
   }
 }

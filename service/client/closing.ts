@@ -1,7 +1,7 @@
 // The deadline of a client's `close`. A client that stops waiting for its calls *gives up*: it fails them, and sends
 // nothing more. Otherwise a write of a closed client could arrive long after the program has moved on.
 
-import { afterMicrotasks, errorBeforeStart, InvalidArgumentError, withDeadline } from "../../runtime/index.js";
+import { afterMicrotasks, errorBeforeStart, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
 
 export interface Closable {
@@ -10,11 +10,9 @@ export interface Closable {
   readonly giveUp: () => void;
 }
 
-/** Closes a client, and makes it give up at the timeout or the abort. Invalid limits leave it open. */
+/** Closes a client, and makes it give up at the timeout or the abort. */
 export async function closeOrGiveUp(clock: Clock, limits: CallOptions, { close, giveUp }: Closable): Promise<void> {
   const earlyError = errorBeforeStart("close", limits);
-  if (earlyError instanceof InvalidArgumentError) throw earlyError;
-
   const closing = close();
   let hasGivenUp = false;
   const giveUpWith = (error: Error): Error => {

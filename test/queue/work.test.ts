@@ -367,7 +367,7 @@ describe("close", { tags: "slow" }, () => {
       expect(await program.result).toBe(true);
     }));
 
-  test("it works right after work, twice, and refuses bad options without closing", () =>
+  test("it works right after work, twice, and as a callback", () =>
     queueStory(async ({ kv, queue, sleep }) => {
       const { close } = queue.work(() => {});
       await Promise.all([close(), close()]);
@@ -375,9 +375,9 @@ describe("close", { tags: "slow" }, () => {
       expect((await kv.list("")).entries).toEqual([]);
 
       await using worker = queue.work(() => {});
-      await expect(worker.close({ timeoutMs: "5s" })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+      await Promise.resolve({ rows: 3 }).then(worker.close);
       await queue.add(1);
       await sleep(1000);
-      expect(await queue.counts()).toEqual(EMPTY);
+      expect(await queue.counts()).toEqual({ ...EMPTY, ready: 1 });
     }));
 });

@@ -8,9 +8,9 @@
 //   3. Choose the next period (planner.ts), and sleep until it starts.
 //   4. Run the job's function, and record the period as done.
 
-import { Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
+import { closeOptionsOf, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, errorBeforeStart, withDeadline, type CallOptions } from "../../../runtime/index.js";
-import { checkCallback, closeOptionsOf } from "../arguments.js";
+import { checkCallback } from "../arguments.js";
 import { bindMethods } from "../leases/bind-methods.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
 import { wasAborted } from "../leases/checked-signal.js";
@@ -148,9 +148,9 @@ export class JobRunner implements Job {
     void this.#watchClock();
   }
 
-  async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
-    const options = closeOptionsOf(passed, surplus) ?? {};
-    // Do not begin to close if the options are invalid, the timeout is 0, or the signal has already aborted.
+  async close(argument?: CallOptions): Promise<void> {
+    const options = closeOptionsOf(argument);
+    // Do not begin to close if the timeout is 0, or the signal has already aborted.
     const optionsError = errorBeforeStart("close", options);
     if (optionsError) throw optionsError;
 

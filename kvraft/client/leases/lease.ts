@@ -2,7 +2,6 @@
 // client counts the TTL on its own clock, and aborts the lease's signal shortly before the leader could expire it.
 
 import {
-  checkOptions,
   ignoreExpected,
   InvalidArgumentError,
   KvraftError,
@@ -100,10 +99,6 @@ export function checkTtl(ttlMs: unknown, min = 1): void {
   if (isTtl(ttlMs) && (ttlMs as number) >= min) return;
   const found = typeof ttlMs === "string" ? JSON.stringify(ttlMs) : String(ttlMs);
   throw new InvalidArgumentError(`ttlMs must be an integer from ${min} to ${MAX_TTL_MS} (100 years), not ${found}`);
-}
-
-function isPlainObject(value: unknown): boolean {
-  return typeof value === "object" && value?.constructor?.name === "Object";
 }
 
 /** Grants a lease for any number of keys, and starts renewing it. */
@@ -409,9 +404,7 @@ export class LeaseKeepAlive implements Lease {
   }
 
   /** Stops the keep-alives and revokes the lease. If the cluster does not reply, the lease expires instead. */
-  async release(argument?: unknown): Promise<void> {
-    // As a listener, this method gets an event, an error or a signal's name. Only a plain object is meant as options.
-    if (isPlainObject(argument)) checkOptions("release", argument, []);
+  async release(): Promise<void> {
     if (this.#isReleased) return;
 
     this.#isReleased = true;

@@ -9,7 +9,7 @@ const SUSPEND_POLL_MS = 100;
 /** Closing waits at most this long for the functions that run under locks. */
 const MAX_DRAIN_MS = 1000;
 
-/** False if the timeout is 0, the signal has aborted, or one of the two is invalid. */
+/** False if the timeout is 0, or the signal has aborted. */
 function allowsWait(options: CallOptions): boolean {
   return errorBeforeStart("close", options) === undefined;
 }

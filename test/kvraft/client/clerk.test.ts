@@ -90,7 +90,6 @@ describe("clerk: operations", () => {
         () => bad["putIf"]!("x", "a"),
         () => clerk.get("x", { timeoutMs: NaN }),
         () => clerk.get("x", { timeoutMs: -1 }),
-        () => clerk.close({ timeoutMs: -1 }),
       ];
       for (const call of calls) await expect(call(), String(call)).rejects.toBeInstanceOf(InvalidArgumentError);
       expect(tap.calls).toEqual([]);

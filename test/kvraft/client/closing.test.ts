@@ -76,9 +76,10 @@ test("a Clerk that gives up takes only its own writes out of a shared request", 
     expect([await open.get("closed"), await open.get("open")]).toEqual(["first", "second"]);
   }));
 
-test("an invalid timeout leaves the client open", () =>
+test("an invalid timeout does not keep the client open", () =>
   clerkStory(1, {}, async ({ runtime, tap }) => {
     const pool = new Clerks(tap.ends, { runtime });
-    await expect(pool.close({ timeoutMs: -1 })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
-    expect(await pool.make().get("k")).toBe("");
+    const kv = pool.make();
+    await pool.close({ timeoutMs: -1 });
+    await expect(kv.get("k")).rejects.toMatchObject({ code: "CLOSED" });
   }));

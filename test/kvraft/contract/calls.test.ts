@@ -99,7 +99,7 @@ onEveryClerk("a spy sees the program's calls, and none that the Clerk makes itse
 });
 
 onEveryClerk("no argument is dropped", async ({ kv }) => {
-  for (const [name, sample] of EXAMPLES) {
+  for (const [name, sample] of STAYING_OPEN) {
     const misspelt = { [`${CALLS[name].known[0]}s`]: 5 };
     for (const tail of [[misspelt], [50], [() => {}], [{}, "surplus"]]) {
       const call = async () => kv[name](...argumentsOf(name, sample, ...tail));

@@ -40,14 +40,51 @@ onEveryClerk("the methods of locks, leases and jobs work when passed on", async 
   }
 });
 
-onEveryClerk("release refuses options, but works as a listener", async ({ kv }) => {
-  const lock = await kv.lock("t", LONG);
-  await expect(lock.release({ timeoutMs: 5 })).rejects.toThrow("release has no option timeoutMs");
-  expect(await kv.tryLock("t")).toBeNull();
-  await lock.release(new Event("abort"));
-  for (const argument of ["SIGTERM", new Error("closed"), null]) await (await kv.tryLock("t")).release(argument);
-  expect((await kv.list("locks/t/")).entries).toEqual([]);
+/** What `work().then(end, end)` or an event may pass. */
+const OUTCOMES = [
+  { rows: 3 },
+  { timeoutMs: 0, rows: 3 },
+  { timeoutMs: -1 },
+  [1],
+  5,
+  null,
+  "SIGTERM",
+  new Event("abort"),
+  Object.assign(new Error("killed"), { signal: "SIGKILL" }),
+];
+
+onEveryClerk("release and a job's close work whatever they are passed", async ({ kv }) => {
+  for (const outcome of OUTCOMES) {
+    const lease = await kv.lease({ ...LONG, folder: "t" });
+    await kv.put("t/k", "v", { lease });
+    const lock = await kv.tryLock("t", LONG);
+    const job = kv.every("t", 60_000, () => {});
+    for (const end of [lease.release, lock.release, job.close]) await end(outcome, "surplus");
+    expect([await kv.entry("t/k"), (await kv.list("locks/t/")).entries]).toEqual([null, []]);
+    expect((await kv.list("every/t/", { after: "every/t//" })).entries).toEqual([]);
+  }
 });
+
+test.for(OUTCOMES.map((outcome) => [outcome]))("close(%o) finishes the pending calls, and closes", ([outcome]) =>
+  withNodes(
+    async (cluster) => {
+      const node = await cluster.start(1);
+      const client = cluster.connect();
+      const store = await openStore({ runtime: cluster.runtime });
+      for (const [owner, kv] of [
+        [store, store],
+        [client, client.clerk],
+      ]) {
+        await Promise.all([kv.put("k", "pending"), owner.close(outcome, "surplus")]);
+        await expect(kv.get("k")).rejects.toMatchObject({ code: "CLOSED" });
+      }
+      const { clerk } = node;
+      await node.close(outcome);
+      await expect(clerk.get("k")).rejects.toMatchObject({ code: "CLOSED" });
+    },
+    { nodes: 1 },
+  ),
+);
 
 onEveryClerk("a close that gives up fails the calls that wait", async ({ kv, another }) => {
   const other = await another?.();

@@ -137,8 +137,6 @@ test("a node and its log refuse a misspelt option, but close can be a signal han
       const node = await cluster.start(1);
       const wrong = { timeout: 5 } as never;
       const refused = { code: "INVALID_ARGUMENT", message: expect.stringContaining("timeoutMs") as string };
-      await expect(node.close(wrong)).rejects.toMatchObject(refused);
-      await expect(node.close(5 as never)).rejects.toMatchObject(refused);
       await expect(node.transferLeadership("kv", 1, wrong)).rejects.toMatchObject(refused);
       await expect(node.groupOf("kv").raft.readBarrier(wrong)).rejects.toMatchObject(refused);
       await node.clerk.put("k", "v");
