@@ -24,10 +24,10 @@ export function submit<const Op extends WriteOp>(
   op: Op,
   options: InternalCallOptions,
 ): Promise<ResultOf<Op> | Refusal> {
-  const steps = keyedStepsOf(op);
-  for (const step of steps) refuseQueueWrite(options.name, step);
-  SelfConflicts.noteWrites(client.pool, steps, /* isCommit: */ options.claim !== undefined);
-  return client.submit(op, options) as Promise<ResultOf<Op> | Refusal>;
+  for (const step of keyedStepsOf(op)) refuseQueueWrite(options.name, step);
+  const result = client.submit(op, options);
+  SelfConflicts.noteWrite(client.pool, op, result, /* isCommit: */ options.claim !== undefined);
+  return result as Promise<ResultOf<Op> | Refusal>;
 }
 
 export function query<const Q extends Query>(

@@ -4,6 +4,7 @@ import { callbackify } from "node:util";
 
 import * as Internal from "../internal-keys.js";
 import { isNextTickFaked } from "./fake-timers.js";
+import { MICROTASK } from "./microtask.js";
 import { Queue } from "../collections/queue.js";
 import { realImmediate } from "../real.js";
 import type { Clock } from "../types.js";
@@ -28,7 +29,7 @@ export function afterMicrotasks(clock: Clock, fn: () => void): void {
 class NextTickQueue {
   readonly #callbacks = new Queue<() => void>();
   /** Calls back through Node's own `process.nextTick`, which Jest does not replace. */
-  readonly #nextTick = callbackify(() => Promise.resolve());
+  readonly #nextTick = callbackify(() => MICROTASK);
 
   push(fn: () => void): void {
     this.#callbacks.push(fn);

@@ -12,6 +12,8 @@
 // To see such a write before the commit, the attempt stays open until no read is pending and no microtask is left. A
 // branch that waits for anything else, such as a timer, finds the attempt closed, and its next use of `tx` throws.
 
+import { types } from "node:util";
+
 import { afterMicrotasks, InvalidArgumentError, MICROTASK, type Clock, type Runtime } from "../../../runtime/index.js";
 import { show } from "../../errors.js";
 import { warnOnce } from "../warn-once.js";
@@ -55,10 +57,13 @@ function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
   return typeof (value as Partial<PromiseLike<T>> | null | undefined)?.then === "function";
 }
 
-/** Unlike `Promise.resolve`, this adds no microtasks to a promise of another realm, such as a test runner's sandbox. */
-function promiseOf<T>(thenable: PromiseLike<T>): Promise<T> {
-  const isPromise = Reflect.get(thenable, Symbol.toStringTag) === "Promise";
-  return isPromise ? (thenable as Promise<T>) : Promise.resolve(thenable);
+/**
+ * Returns a native promise, whose callbacks keep their order with `MICROTASK`'s. A library's promise has a queue of its
+ * own. Unlike `Promise.resolve`, this adds no microtasks to a promise of another realm, such as a test runner's
+ * sandbox.
+ */
+function nativePromiseOf<T>(thenable: PromiseLike<T>): Promise<T> {
+  return types.isPromise(thenable) ? (thenable as Promise<T>) : (async () => await thenable)();
 }
 
 export class LateWork {
@@ -114,7 +119,7 @@ export class LateWork {
     }
 
     this.#phase = "awaited";
-    const returned = promiseOf(result).then((value) => {
+    const returned = nativePromiseOf(result).then((value) => {
       this.#onReturned();
       return value;
     });

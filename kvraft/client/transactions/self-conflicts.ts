@@ -10,17 +10,17 @@
 // the write tells the two apart. But before Node 24, an enabled `AsyncLocalStorage` slows down every promise of the
 // process. So a transaction that keeps failing is examined in two steps:
 //
-// 1. An *observed* attempt notices whether the Clerk writes what it has read, whoever the caller is.
+// 1. An *observed* attempt notices whether a call of the Clerk changes what it has read, from any caller.
 // 2. If so, the next attempt is *traced*: it runs in an async context, and notices only the writes made in that.
 //
 // Clerks that share a pool of batchers count as one, because they are known to write to the same store.
 
 import { InvalidArgumentError, newAsyncLocalStorage, type KeyMap } from "../../../runtime/index.js";
 import type { BatcherPool } from "../../../service/internal.js";
-import { OpAt, OpKind, type RangeCondition, type Span } from "../../commands.js";
+import { OpAt, OpKind, type RangeCondition, type Span, type WriteOp, type WriteResult } from "../../commands.js";
 import { show } from "../../errors.js";
 import { toByteString } from "../../keys.js";
-import type { KeyedStep } from "../keyed-steps.js";
+import { effectiveStepsOf, keyedStepsOf, type KeyedStep } from "../keyed-steps.js";
 
 /** What an attempt has read so far (snapshot-reads.ts). */
 interface Reads {
@@ -67,15 +67,15 @@ export class SelfConflicts {
     this.#pool = pool;
   }
 
-  /** The Clerk calls this for the steps of each command that it submits. `isCommit` marks that of a transaction. */
-  static noteWrites(pool: BatcherPool, steps: readonly KeyedStep[], isCommit: boolean): void {
+  /** The Clerk calls this for each command that it submits. `isCommit` marks that of a transaction. */
+  static noteWrite(pool: BatcherPool, op: WriteOp, result: Promise<WriteResult>, isCommit: boolean): void {
     const caller = tracedCount > 0 ? context?.getStore() : undefined;
-    if (caller !== undefined && caller.#pool === pool && caller.#stop !== undefined) caller.#notice(steps);
+    if (caller !== undefined && caller.#pool === pool && caller.#stop !== undefined) caller.#notice(op, result);
 
     const observed = observedByPool.get(pool);
     if (observed === undefined) return;
     for (const each of observed) {
-      if (!isCommit || each.#attempt >= FIRST_ATTEMPT_TO_OBSERVE_COMMITS) each.#notice(steps);
+      if (!isCommit || each.#attempt >= FIRST_ATTEMPT_TO_OBSERVE_COMMITS) each.#notice(op, result);
     }
   }
 
@@ -113,11 +113,21 @@ export class SelfConflicts {
     return storage.run(this, body);
   }
 
-  #notice(steps: readonly KeyedStep[]): void {
+  #notice(op: WriteOp, pendingResult: Promise<WriteResult>): void {
     // Until its first read has returned, the attempt has no revision that a write could outdate.
     if (this.#written !== undefined || this.#reads?.revision === undefined) return;
-    const isOutdated = (step: KeyedStep): boolean => changes(step, this.#reads) || changes(step, this.#earlierReads);
-    this.#written = steps.find(isOutdated)?.[OpAt.key];
+    const outdates = (step: KeyedStep): boolean => covers(step, this.#reads) || covers(step, this.#earlierReads);
+    const suspects = keyedStepsOf(op).filter(outdates);
+    if (suspects.length === 0) return;
+
+    // A call may change nothing, such as a `putIf` that only ensures that the key exists.
+    const attempt = this.#attempt;
+    const confirm = (result: WriteResult): void => {
+      if (attempt !== this.#attempt) return;
+      this.#written ??= effectiveStepsOf(op, result).find((step) => suspects.includes(step))?.[OpAt.key];
+    };
+    // The caller of the write gets its error.
+    pendingResult.then(confirm, () => {});
   }
 
   /** Stops examining the current attempt. */
@@ -149,7 +159,7 @@ export class SelfConflicts {
 }
 
 /** Whether a step writes a key that an attempt has read, or one in a range that it has listed. */
-function changes(step: KeyedStep, reads: Reads | undefined): boolean {
+function covers(step: KeyedStep, reads: Reads | undefined): boolean {
   if (reads === undefined || step[0] === OpKind.get) return false;
   const ranges = reads.rangeConditions().map(([prefix, , , , from, to]): Span => [prefix, from, to]);
 
@@ -158,9 +168,14 @@ function changes(step: KeyedStep, reads: Reads | undefined): boolean {
     return reads.keyConditions.has(key) || ranges.some((range) => contains(range, key));
   }
   const [, ...deleted] = step;
-  const [prefix] = deleted;
   const hasReadKey = [...reads.keyConditions.keys()].some((key) => contains(deleted, key));
-  return hasReadKey || ranges.some(([listed]) => listed.startsWith(prefix) || prefix.startsWith(listed));
+  return hasReadKey || ranges.some((range) => overlap(range, deleted));
+}
+
+/** Two spans overlap just if one contains the first possible key of the other. */
+function overlap(a: Span, b: Span): boolean {
+  const firstOf = ([prefix, from]: Span): string => (from.startsWith(prefix) ? from : prefix);
+  return contains(a, firstOf(b)) || contains(b, firstOf(a));
 }
 
 function contains([prefix, from, to]: Span, key: string): boolean {

@@ -126,6 +126,39 @@ test(
   }),
 );
 
+test.each<[string, (kv: Clerk) => Promise<unknown>]>([
+  ["a putIf that finds the key", (kv) => kv.putIf("n/count", "0", 0)],
+  ["a compare that fails", (kv) => kv.compare([["n/count", "version", "=", 0]], [["put", "n/count", "0"]])],
+  ["a compare that holds", (kv) => kv.compare([["n/count", "version", ">", 0]], [], [["put", "n/count", "0"]])],
+  ["a delete of a missing key", (kv) => kv.delete("n/gone")],
+  [
+    "such a delete in a compare",
+    (kv) =>
+      kv.compare(
+        [],
+        [
+          ["put", "log", ""],
+          ["delete", "n/gone"],
+        ],
+      ),
+  ],
+  ["a touch of a missing key", (kv) => kv.touch("n/gone", 1000)],
+  ["a deleteRange without keys", (kv) => kv.deleteRange("n/go")],
+  [
+    "a deleteRange beside the listed range",
+    (kv) => kv.put("n/a", "").then(() => kv.deleteRange("n/", { before: "n/b" })),
+  ],
+  ["a refused increment", (kv) => kv.increment("n/count", 1, { atMost: 0 }).catch(() => {})],
+])("%s is no self-conflict", (_, changeNothing) =>
+  story(async ({ kv, clock }) => {
+    const inFunction = async (tx) => {
+      await tx.list("n/", { from: "n/b" });
+      await changeNothing(kv);
+    };
+    expect(await starve(kv, kv, clock, inFunction)).toBeGreaterThan(40);
+  })(),
+);
+
 test(
   "no async context is enabled for ordinary contention, or for the writes of another client",
   story(async ({ kv, pool, stranger, clock }) => {
