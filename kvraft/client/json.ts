@@ -9,7 +9,7 @@ const LOSSES: Readonly<Record<string, string>> = {
   Promise: "a Promise would become {}, so await it",
   Map: "a Map would become {}, so use Object.fromEntries(map)",
   Set: "a Set would become {}, so use [...set]",
-  Error: "an Error would lose its name, message and stack, so copy those into a plain object",
+  Error: "an Error would lose its name and message, so copy those into a plain object",
 };
 /** JSON keeps the contents of these types, even if they have no fields. */
 const KEPT_TYPES = /^(Object|String|Number|Boolean|\w*Array)$/;
@@ -50,15 +50,31 @@ function hasError(value: unknown): boolean {
   return isError || Object.values(value).some(hasError);
 }
 
-/** A replacer for `JSON.stringify`. It throws for a built-in object that keeps its contents in no enumerable fields. */
+/** A replacer for `JSON.stringify`. It throws for a built-in object whose contents are in no enumerable fields. */
 function refuseLoss(_key: string, value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
   const type = typeOf(value);
+  if (!hasHiddenContents(value, type)) return value;
   if (Object.hasOwn(LOSSES, type)) throw new TypeError(LOSSES[type]);
-  if (KEPT_TYPES.test(type) || Object.keys(value).length > 0) return value;
 
   const advice = "entries" in value ? ", so use Object.fromEntries(value)" : "";
   throw new TypeError(`an object of type ${type} would become {}${advice}`);
+}
+
+function hasHiddenContents(value: object, type: string): boolean {
+  if (KEPT_TYPES.test(type)) return false;
+  const hasFields = Object.keys(value).length > 0;
+  if (type === "Error") {
+    // A message may also be an ordinary field, or be computed from such fields.
+    const message = Object.getOwnPropertyDescriptor(value, "message");
+    return !hasFields || (message?.enumerable === false && message.value !== "");
+  }
+  if (hasFields && !Object.hasOwn(LOSSES, type)) return false;
+
+  const { entries, next } = value as Partial<Map<unknown, unknown> & Iterator<unknown>>;
+  if (typeof entries === "function") return entries.call(value).next?.().done !== true;
+  // Any other type is a name that a program's class has given itself.
+  return type in globalThis || typeof next === "function";
 }
 
 /** @throws NotJsonError, which does not quote the value, because it may be a secret. */

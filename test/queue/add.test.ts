@@ -55,7 +55,7 @@ test("refuses a promise of a Clerk", () => {
 
 test.each([
   ["undefined", undefined, {}, "it is undefined"],
-  ["a Map", { to: new Map() }, {}, "a Map would become {}"],
+  ["a Map", { to: new Map([[1, 2]]) }, {}, "a Map would become {}"],
   ["a BigInt", 1n, {}, "cannot convert"],
   ["9 MiB", "x".repeat(9 << 20), {}, "8 MiB"],
   ["BullMQ's delay", 1, { delay: 5 }, "delayMs"],

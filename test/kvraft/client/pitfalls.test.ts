@@ -24,11 +24,14 @@ test(
     for (const [value, advice] of [
       [new Error("lost"), "an Error would lose its name"],
       [{ failures: [{ cause: withCode }] }, "an Error would lose its name"],
-      [runInNewContext("[Object.assign(new Error(), { code: 5 })]"), "an Error would lose its name"],
+      [runInNewContext("[Object.assign(new Error('lost'), { code: 5 })]"), "an Error would lose its name"],
       [runInNewContext("new Map([[1, 2]])"), "a Map would become {}"],
       [[new Headers({ a: "b" })], "Headers would become {}, so use Object.fromEntries(value)"],
       [{ query: new URLSearchParams("a=b") }, "URLSearchParams would become {}"],
       [/x/, "RegExp would become {}"],
+      [new Error(), "an Error would lose its name"],
+      [new Set([1]).values(), "Set Iterator would become {}"],
+      [Promise.resolve(), "await it"],
     ]) {
       await expect(clerk.putJSON("k", value)).rejects.toThrow(advice);
       await expect(clerk.transaction((tx) => tx.putJSON("k", value))).rejects.toThrow(advice);
@@ -38,11 +41,42 @@ test(
 );
 
 test(
+  "putJSON takes each object whose contents JSON keeps",
+  story(async (clerk) => {
+    /** A validation library's error computes its message from a field. */
+    class IssuesError extends Error {
+      name = "IssuesError";
+      issues = ["too short"];
+      get message() {
+        return this.issues.join();
+      }
+    }
+    class Defaults {
+      get [Symbol.toStringTag]() {
+        return "Defaults";
+      }
+    }
+    const withFields = Object.assign(new Error(), { name: "HttpError", message: "not found" });
+    for (const value of [new IssuesError(), withFields, new Defaults(), new Map(), new Set(), new Headers()]) {
+      await clerk.putJSON("k", { value });
+      expect(await clerk.get("k")).toBe(JSON.stringify({ value }));
+    }
+  }),
+);
+
+test(
   "watch and follow refuse an exact that is no boolean",
   story(async (clerk) => {
     for (const exact of [1, "true", () => true]) {
       expect(() => clerk.watch("k", { exact })).toThrow("exact must be true or false");
       expect(() => clerk.follow("k", { exact })).toThrow("exact must be true or false");
+    }
+    await clerk.put("k", "v");
+    for (const exact of [undefined, null, false]) {
+      for await (const { changes } of clerk.watch("", { exact, from: 1 })) {
+        expect(changes).toHaveLength(1);
+        break;
+      }
     }
   }),
 );
@@ -65,7 +99,7 @@ test(
       tx.putJSON("cart", [...(await tx.getJSON<string[]>("cart"))!, "milk"], { ttlMs: 9000 });
       expect([await tx.getJSON("cart"), await tx.getJSON("absent")]).toEqual([["tea", "milk"], null]);
       await expect(tx.getJSON("text")).rejects.toMatchObject({ code: "NOT_JSON" });
-      expect(() => tx.putJSON("k", new Map())).toThrow("tx.putJSON cannot convert");
+      expect(() => tx.putJSON("k", new Map([[1, 2]]))).toThrow("tx.putJSON cannot convert");
     });
     expect(await clerk.entry("cart")).toMatchObject({ value: '["tea","milk"]', ttlMs: 9000 });
   }),

@@ -46,6 +46,22 @@ onEveryClerk("every range refuses a bound that lacks its prefix, or is no string
   await expect(kv.list("t/", { limit: "3" })).rejects.toThrow('not "3"');
 });
 
+onEveryClerk("a read takes a whole key beside its prefix as a bound, and a delete does not", async ({ kv }) => {
+  await Promise.all(["t/a/1", "t/b/1", "t/c/1"].map((key) => kv.put(key, "")));
+  const lists = [(options) => kv.list("t/b/", options), (options) => kv.transaction((tx) => tx.list("t/b/", options))];
+  for (const [bounds, keys] of [
+    [{ from: "t/a/1", before: "t/c/2" }, ["t/b/1"]],
+    [{ after: "t/c/2", before: "t/a/0", reverse: true }, ["t/b/1"]],
+    [{ after: "t/c/0" }, []],
+    [{ before: "t/a/2" }, []],
+    [{ from: "t/a/2", reverse: true }, []],
+  ]) {
+    for (const list of lists) expect(keysOf(await list(bounds))).toEqual(keys);
+  }
+  expect(await countKeys(kv, "t/b/", { from: "t/a/1", before: "t/c/2" })).toBe(1);
+  await expect(kv.deleteRange("t/b/", { before: "t/c/2" })).rejects.toMatchObject(refusal("lacks the prefix"));
+});
+
 onEveryClerk("a missing bound is none in a read, and is refused in a delete", async ({ kv }) => {
   await Promise.all(KEYS.map((key) => kv.put(key, "")));
   for (const bounds of BOUNDS.flatMap((name) => [undefined, null, ""].map((bound) => ({ [name]: bound })))) {
@@ -59,14 +75,14 @@ onEveryClerk("a missing bound is none in a read, and is refused in a delete", as
   expect(await kv.deleteRange("t/", { signal: undefined })).toBe(3);
 });
 
-onEveryClerk("a reverse read refuses bounds in ascending order", async ({ kv }) => {
+onEveryClerk("a range whose bounds have crossed is empty, in both directions", async ({ kv }) => {
   await kv.put("t/2", "");
   for (const list of LISTS) {
     expect(await list(kv, { from: "t/3", before: "t/1", reverse: true })).toEqual(["t/2"]);
     expect(await list(kv, { from: "t/2", before: "t/2", reverse: true })).toEqual([]);
     for (const name of ["from", "after"]) {
-      const ascending = { [name]: "t/1", before: "t/3", reverse: true };
-      await expect(list(kv, ascending)).rejects.toMatchObject(refusal("swap the two"));
+      expect(await list(kv, { [name]: "t/1", before: "t/3", reverse: true })).toEqual([]);
+      expect(await list(kv, { [name]: "t/3", before: "t/1" })).toEqual([]);
     }
   }
 });
