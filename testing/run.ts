@@ -45,10 +45,6 @@ export interface Run {
   waiting: string[];
   /** Whether the body returned during `chaos`, before its first fault. */
   hasSkippedChaos?: boolean;
-  /**
-   * Whether a program has called a Clerk of the test. Such calls escape the program's faults, so the user is warned.
-   */
-  hasBorrowedClerk?: boolean;
   /** The hash of the bytes of all messages. `report.traceHash` covers their times, but only a part of their content. */
   messageHash?: string;
   failure?: Failure;
@@ -128,7 +124,6 @@ export async function runOnce(settings: Settings, body: TestBody, plan: RunPlan,
         onSpawnSends: (data) => void messageHasher.update(data),
         journal: getOrMake(journals, plan, () => []),
         warn: (message) => void run.warnings.add(message),
-        onBorrowedClerk: () => void (run.hasBorrowedClerk = true),
         onProgramError: (program, error) => {
           run.failure ??= { error, program };
           reject(error);

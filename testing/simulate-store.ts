@@ -1,7 +1,7 @@
 // `simulateStore`, the entry point of `kvraft/testing`. It runs a test once for each seed (run.ts). If a seed fails, it
 // confirms that the failure repeats, shrinks its faults (shrink.ts), and reports it (failure.ts).
 
-import { emitWarning, InvalidArgumentError, mustBe } from "../runtime/index.js";
+import { emitWarning, mustBe } from "../runtime/index.js";
 import type { SimulatedCluster } from "./contract.js";
 import { divergenceError, failureError, type SeedFailedError } from "./failure.js";
 import { settingsOf, type Settings, type SimulateStoreOptions } from "./options.js";
@@ -10,6 +10,8 @@ import { shrink } from "./shrink.js";
 
 /** The page of a long run has the messages of about this many of its last events, so that a browser can open it. */
 const MAX_PAGE_EVENTS = 100_000;
+/** A correct test can give the same signs, such as one that expects no write to succeed in a minority. */
+const MAY_PROVE_NOTHING = "the body of simulateStore may prove nothing, because";
 
 /**
  * Runs `body` once for each seed, against a simulated cluster that has elected a leader. Node's timers, clocks and
@@ -19,8 +21,7 @@ const MAX_PAGE_EVENTS = 100_000;
  *
  * @throws SeedFailedError at the first seed that fails. Its message has the fewest faults that cause the failure, the
  * environment variables that replay it, and the path of a page that shows it.
- * @throws InvalidArgumentError if an option is unknown or invalid, or if `body` tests nothing: none of its calls
- * succeeds, or it escapes the faults that it asks for.
+ * @throws InvalidArgumentError if an option is unknown or invalid.
  * @example
  * await simulateStore({ seeds: 100 }, async (cluster) => {
  *   for (let i = 0; i < 3; i++) cluster.spawn((clerk) => worker(clerk));
@@ -47,10 +48,6 @@ export async function simulateStore(
       warned.add(warning);
     }
     if (run.failure !== undefined) throw await investigate(settings, body, run);
-    if (run.hasBorrowedClerk) {
-      const problem = "a program has called a Clerk of cluster.clerk(), so it escapes its crashes and pauses";
-      throw new InvalidArgumentError(`seed ${plan.seed}: ${problem}; use the Clerk that spawn passes to it`, "body");
-    }
     if (plan.isCompared) {
       const again = await runOnce(settings, body, plan);
       if (differ(run, again)) throw divergenceError(run, again);
@@ -67,19 +64,19 @@ export async function simulateStore(
   // Chaos may run in the background on purpose, and then a few seeds end early by chance.
   // A replay may leave out every fault on purpose.
   if (faultlessSeeds > settings.seeds / 2 && settings.onlyFaults === undefined) {
-    throw testedNothing(`${faultlessSeeds} of its ${settings.seeds} seeds ended before the first fault; await chaos`);
+    emitWarning(
+      `${MAY_PROVE_NOTHING} ${faultlessSeeds} of its ${settings.seeds} seeds ended before the first fault; await chaos`,
+    );
   }
   if (calls > 0 && successfulCalls === 0) {
-    throw testedNothing(`none of its ${calls} calls succeeded; assert that the work gets done once the faults end`);
+    emitWarning(
+      `${MAY_PROVE_NOTHING} none of its ${calls} calls succeeded; assert that the work gets done once the faults end`,
+    );
   }
   if (undecidedSeeds > 0) {
     const remedy = "fewer concurrent writes to one key make that easier";
     emitWarning(`simulateStore could not decide whether ${undecidedSeeds} of its seeds are linearizable; ${remedy}`);
   }
-}
-
-function testedNothing(why: string): InvalidArgumentError {
-  return new InvalidArgumentError(`the body of simulateStore proves nothing, because ${why}`, "body");
 }
 
 /** Confirms that a failure repeats, shrinks it, and records it. */

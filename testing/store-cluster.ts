@@ -56,10 +56,11 @@ export interface RunContext extends CallContext {
   /** Called with the TCP data that a program of `spawn` sends, so that two runs of a seed can be compared. */
   readonly onSpawnSends: (data: Uint8Array | string) => void;
   readonly warn: ServiceContext["warn"];
-  /** Called when a program uses a Clerk of the test, which escapes the program's crashes and pauses. */
-  readonly onBorrowedClerk: () => void;
   readonly onProgramError: (name: string, error: unknown) => void;
 }
+
+const BORROWED_CLERK =
+  "a program has called a Clerk of cluster.clerk(), which escapes its crashes and pauses; use the Clerk that spawn passes to it";
 
 /**
  * The implementation of `SimulatedCluster`. It throws for an argument that it would otherwise ignore, so that a test
@@ -178,7 +179,7 @@ export class StoreCluster implements SimulatedCluster {
     const calls = new CallObserver(this.#context, member.actor);
     calls.onCall = () => {
       const isCalledOutsideTestBody = runningScopes()?.current.clock !== this.clock;
-      if (isCalledOutsideTestBody) this.#context.onBorrowedClerk();
+      if (isCalledOutsideTestBody) this.#context.warn(BORROWED_CLERK);
     };
     return this.#makeClerk(member, calls, this.#topology.clientEnds(client), clerkRuntime);
   }

@@ -108,9 +108,15 @@ const OF_THE_LIBRARY: Reasons = {
   "testing/services/files.ts": {
     "got EROFS": "The write has been refused. The warning is for a service that swallows the error.",
   },
+  "testing/store-cluster.ts": {
+    BORROWED_CLERK: "The test's own checks still run, and a program may report through that Clerk on purpose.",
+  },
   "testing/simulate-store.ts": {
     "${warning}": "It passes on the warnings of a seed.",
     "sent different values": "The events of both runs are equal, and the test's own checks have held in both.",
+    "ended before the first fault":
+      "The test's own checks have held, and it may run chaos in the background on purpose.",
+    "calls succeeded": "The test's own checks have held, and they may expect every call to fail.",
     "could not decide": "That check tests the store. The test's own checks have held.",
   },
 };

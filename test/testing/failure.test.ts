@@ -126,11 +126,3 @@ test("a store that loses a write fails the check for linearizability", async () 
   });
   expect(error.cause).toMatchObject({ code: "NOT_LINEARIZABLE" });
 });
-
-test("fails if no call has succeeded", async () => {
-  const running = simulateStore({}, async (cluster) => {
-    cluster.partition([cluster.spawn((clerk) => clerk.get("a"))]);
-    await sleep(1000);
-  });
-  await expect(running).rejects.toThrow("none of its 1 calls succeeded");
-});

@@ -1,24 +1,38 @@
 // Mistakes in a test itself must not pass in silence.
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import type { SimulatedCluster } from "../../testing/index.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf } from "./helpers.js";
 
-const run = (body: (cluster: SimulatedCluster) => unknown) => simulateStore({ servers: 1 }, body);
+async function warningsOf(body: (cluster: SimulatedCluster) => unknown): Promise<string> {
+  using warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  await simulateStore({ servers: 1 }, body);
+  return warn.mock.calls.map(([warning]) => String(warning)).join("\n");
+}
 
-test("fails if chaos is not awaited", async () => {
-  await expect(run(({ chaos }) => void chaos(1000))).rejects.toThrow("await chaos");
-  await run(({ chaos }) => chaos(1000));
+test("warns if chaos is not awaited", async () => {
+  expect(await warningsOf(({ chaos }) => void chaos(1000))).toContain("await chaos");
+  expect(await warningsOf(({ chaos }) => chaos(1000))).toBe("");
 });
 
-test("fails if a program calls a Clerk of the test", async () => {
-  await expect(run(({ spawn, clerk }) => spawn(() => clerk().get("a")).result)).rejects.toThrow("escapes");
-  await run(async ({ spawn, clerk }) => {
+test("warns if a program calls a Clerk of the test", async () => {
+  expect(await warningsOf(({ spawn, clerk }) => spawn(() => clerk().get("a")).result)).toContain("escapes");
+  const useOwn = async ({ spawn, clerk }) => {
     await spawn((own) => own.get("a")).result;
     await clerk().get("a");
-  });
+  };
+  expect(await warningsOf(useOwn)).toBe("");
+});
+
+test("a test may expect every call to fail, and gets a warning", async () => {
+  const cutOff = async (cluster: SimulatedCluster) => {
+    const clerk = cluster.clerk();
+    cluster.partition([clerk]);
+    await expect(clerk.put("a", "1", { timeoutMs: 1000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+  };
+  expect(await warningsOf(cutOff)).toContain("none of its 1 calls succeeded");
 });
 
 test("refuses a crash with a duration, and a meaningless clock", () =>
