@@ -1,17 +1,21 @@
 // Refuses a second adapter that would share its keys with the first, because the program gave neither a prefix.
 //
-// A hot reload or a test suite also makes a second adapter on one Clerk, but then stops using the first. So a new
-// adapter takes the prefix over, and is refused only if the earlier one is evidently still needed:
+// A hot reload or a test suite also makes a second adapter on one Clerk, but then stops using the first. So:
 //
-// - Both were made in the same tick, that is with no `await` between them.
-// - The earlier one is used again.
+// - The second is refused if both were made in the same tick, that is with no `await` between them.
+// - Otherwise the second replaces the first once it is used, and the first one's calls fail from then on.
 
 import type { Clerk } from "../kvraft/internal.js";
-import { getOrMake, InvalidArgumentError, visibleJson } from "../runtime/index.js";
+import { getOrMake, InvalidArgumentError, MICROTASK, visibleJson } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 
-/** For each Clerk, the claim that holds each default prefix. */
-const holdersByClerk = new WeakMap<Clerk, Map<string, PrefixClaim>>();
+/** The claims of the newest adapter that has been made with a default prefix, and of the newest that has used it. */
+interface Claims {
+  made?: PrefixClaim | undefined;
+  used?: PrefixClaim | undefined;
+}
+
+const claimsByClerk = new WeakMap<Clerk, Map<string, Claims>>();
 
 let tick = 0;
 let isTickOpen = false;
@@ -20,27 +24,27 @@ let isTickOpen = false;
 function currentTick(): number {
   if (isTickOpen) return tick;
   isTickOpen = true;
-  void Promise.resolve().then(() => (isTickOpen = false));
+  void MICROTASK.then(() => (isTickOpen = false));
   return ++tick;
 }
 
 /**
- * Claims the default prefix for the new adapter `name`, and returns keys whose calls renew that claim.
+ * Claims the default prefix for the new adapter `name`, and returns keys whose calls use that claim.
  *
  * @throws InvalidArgumentError
  */
 export function claimDefaultPrefix(name: string, keys: PrefixedKeys): PrefixedKeys {
   const claim = new PrefixClaim(name);
-  claim.takeAtStart(keys);
-  return keys.guardedBy((clerk) => claim.take(clerk, keys.prefix));
+  claim.announce(keys);
+  return keys.guardedBy((clerk) => claim.use(clerk, keys.prefix));
 }
 
 /** One adapter's claim to its default prefix. */
 export class PrefixClaim {
   readonly #name: string;
   readonly #madeInTick = currentTick();
-  /** The prefix that the adapter has taken last. That of a Keyv changes with its namespace. */
-  #heldPrefix: string | undefined;
+  /** The claims to the adapter's latest prefix. That of a Keyv changes with its namespace. */
+  #claims: Claims | undefined;
   #refusedPrefix: string | undefined;
 
   constructor(name: string) {
@@ -48,36 +52,47 @@ export class PrefixClaim {
   }
 
   /**
-   * Takes the prefix for a new adapter. If the Clerk is still a promise, a refusal is left to the adapter's calls.
+   * Records a new adapter. If the Clerk is still a promise, a refusal is left to the adapter's calls.
    *
    * @throws InvalidArgumentError
    */
-  takeAtStart({ source, prefix }: PrefixedKeys): void {
-    if (source.clerk !== undefined) return this.take(source.clerk, prefix);
-    source.use(async (clerk) => this.take(clerk, prefix)).catch(() => {});
+  announce({ source, prefix }: PrefixedKeys): void {
+    if (source.clerk !== undefined) return void this.#join(source.clerk, prefix);
+    source.use(async (clerk) => this.#join(clerk, prefix)).catch(() => {});
   }
 
-  /** Records that the adapter uses the prefix. @throws InvalidArgumentError */
-  take(clerk: Clerk, prefix: string): void {
-    const holders = getOrMake(holdersByClerk, clerk, () => new Map<string, PrefixClaim>());
-    const holder = holders.get(prefix);
-    if (holder === this) return;
-    if (holder !== undefined && holder.#madeInTick === this.#madeInTick) this.#refusedPrefix = prefix;
-    this.check(prefix);
-
-    if (holder !== undefined && holder.#madeInTick > this.#madeInTick) holder.#refusedPrefix = prefix;
-    if (this.#heldPrefix !== undefined && holders.get(this.#heldPrefix) === this) holders.delete(this.#heldPrefix);
-    holders.set(prefix, this);
-    this.#heldPrefix = prefix;
+  /** Records a call. @throws InvalidArgumentError if the adapter has been refused or replaced. */
+  use(clerk: Clerk, prefix: string): void {
+    const claims = this.#join(clerk, prefix);
+    if (claims.used !== undefined && claims.used !== this && claims.used.#madeInTick >= this.#madeInTick) {
+      throw this.#refusal("a newer store on this Clerk has taken over", prefix);
+    }
+    claims.used = this;
   }
 
   /** @throws InvalidArgumentError if the adapter has been refused the prefix. */
   check(prefix: string): void {
-    if (prefix !== this.#refusedPrefix) return;
-    const shown = visibleJson(prefix);
-    throw new InvalidArgumentError(
-      `${this.#name}: another store on this Clerk already uses the default keys under ${shown}, so the two would mix ` +
-        "their entries; give this one a prefix of its own. If they should share their entries, give both the same prefix",
+    if (prefix === this.#refusedPrefix) throw this.#refusal("another store on this Clerk already uses", prefix);
+  }
+
+  #join(clerk: Clerk, prefix: string): Claims {
+    const claimsByPrefix = getOrMake(claimsByClerk, clerk, () => new Map<string, Claims>());
+    const claims = getOrMake(claimsByPrefix, prefix, (): Claims => ({}));
+    if (claims === this.#claims) return claims;
+    if (claims.made !== undefined && claims.made.#madeInTick === this.#madeInTick) this.#refusedPrefix = prefix;
+    this.check(prefix);
+
+    if (this.#claims?.made === this) this.#claims.made = undefined;
+    if (this.#claims?.used === this) this.#claims.used = undefined;
+    this.#claims = claims;
+    claims.made = this;
+    return claims;
+  }
+
+  #refusal(cause: string, prefix: string): Error {
+    return new InvalidArgumentError(
+      `${this.#name}: ${cause} the default keys under ${visibleJson(prefix)}, so the two would mix their entries; ` +
+        "give this one a prefix of its own. If they should share their entries, give both the same prefix",
       "prefix",
     );
   }

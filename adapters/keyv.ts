@@ -45,23 +45,30 @@ export class KeyvKvraft extends EventEmitter {
    */
   #guardNamespace(): void {
     let namespace: string | undefined;
-    let listenersAtLastSet = Infinity;
+    // A Keyv 5 listens for its store's errors, and then sets the namespace. A Keyv 6 reads the namespace, listens, and
+    // then reads or sets it. So a second Keyv shows as one more such listener than the first has left. A single Keyv
+    // may change its namespace freely.
+    const countListeners = (): number => this.listeners("error").filter(isOfKeyv).length;
+    let listenersAtFirstRead: number | undefined;
+    /** Zero until the first Keyv has arrived. */
+    let knownListeners = 0;
+    const get = (): string | undefined => {
+      listenersAtFirstRead ??= countListeners();
+      if (knownListeners === 0 && countListeners() > listenersAtFirstRead) knownListeners = countListeners();
+      return namespace;
+    };
     const set = (next: string | undefined): void => {
-      // Each Keyv listens for its store's errors, and then sets its namespace if it has one. A single Keyv may change
-      // its namespace freely.
-      const listeners = this.listeners("error");
-      const hasSecondKeyv = listeners.length > listenersAtLastSet || listeners.filter(isOfKeyv).length > 1;
-      if (next !== namespace && hasSecondKeyv) {
+      if (next !== namespace && knownListeners > 0 && countListeners() > knownListeners) {
         throw new InvalidArgumentError(
           `KeyvKvraft: another Keyv already uses this store, and would lose its entries to the namespace ${visibleJson(next)}; ` +
-            "give each Keyv its own KeyvKvraft",
+            "give each Keyv its own KeyvKvraft. If there is only one, listen for errors on the Keyv instead of its store",
         );
       }
-      this.#claim?.takeAtStart(this.#keysIn(next));
+      this.#claim?.announce(this.#keysIn(next));
       namespace = next;
-      listenersAtLastSet = listeners.length;
+      knownListeners ||= countListeners();
     };
-    Object.defineProperty(this, "namespace", { get: () => namespace, set });
+    Object.defineProperty(this, "namespace", { get, set });
   }
 
   #keysIn(namespace: string | undefined): PrefixedKeys {
@@ -78,7 +85,7 @@ export class KeyvKvraft extends EventEmitter {
 
   #claimed(keys: PrefixedKeys): PrefixedKeys {
     const claim = this.#claim;
-    return claim === undefined ? keys : keys.guardedBy((clerk) => claim.take(clerk, keys.prefix));
+    return claim === undefined ? keys : keys.guardedBy((clerk) => claim.use(clerk, keys.prefix));
   }
 
   async get(key: string): Promise<string | undefined> {
@@ -132,10 +139,7 @@ export class KeyvKvraft extends EventEmitter {
   }
 }
 
-/**
- * Recognizes the listener with which Keyv forwards its store's errors. A Keyv 6 without a namespace leaves no other
- * trace.
- */
+/** Recognizes the listener with which Keyv forwards its store's errors. A Keyv leaves no other trace. */
 function isOfKeyv(listener: unknown): boolean {
   return /this\.emit\(.error./.test(String(listener));
 }

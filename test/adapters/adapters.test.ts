@@ -439,15 +439,17 @@ describe.each(Object.entries(ADAPTERS))("%s without a prefix", { tags: "slow" },
   test(
     kind === "sessions"
       ? "serves the requests that outlast a reload"
-      : "refuses a later store once the first is used again",
+      : "fails the late calls of a store that a newer one has replaced",
     story(async (clerk, sleep) => {
       const first = open(clerk);
       await sleep(0);
       const second = open(clerk);
-      await first.add("a");
-      const outcome = await second.add("b").then(() => "added", String);
+      await first.add("before the second is used");
+      await second.add("a");
+      const outcome = await first.add("late").then(() => "added", String);
       expect(outcome).toContain(kind === "sessions" ? "added" : SECOND_STORE);
-      await first.add("c");
+      await second.add("b");
+      expect([await second.has("b"), await second.has("late")]).toEqual([true, kind === "sessions"]);
     }),
   );
 
@@ -479,11 +481,20 @@ test(
 
 describe("Keyv's namespaces", () => {
   /** Does what the constructor of a Keyv does with its store. */
-  const adopt = (store: KeyvKvraft, namespace: string) =>
-    Object.assign(
-      store.on("error", () => {}),
-      { namespace },
-    );
+  function adopt(this: EventEmitter, store: KeyvKvraft, namespace: string) {
+    store.on("error", (error) => this.emit("error", error));
+    return Object.assign(store, { namespace });
+  }
+
+  test(
+    "may change on a store to which the program listens",
+    story(async (clerk) => {
+      const store = adopt(new KeyvKvraft(clerk), "keyv").on("error", () => {});
+      store.namespace = "pages";
+      await store.set("k", "v");
+      expect(await keysOf(clerk)).toEqual(["keyv/pages/k"]);
+    }),
+  );
 
   test(
     "keep stores without a prefix apart, also if each is renamed",

@@ -1,4 +1,6 @@
 // Keyv's own test suite judges the adapter. That suite is for Keyv 5, so Keyv 6 gets the cases in which the two differ.
+import { EventEmitter } from "node:events";
+
 import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import Keyv from "keyv";
 import Keyv6 from "keyv6";
@@ -72,8 +74,18 @@ describe.each([
 
   test("is not assumed if the program listens for errors, and changes the namespace", () => {
     const store = new KeyvKvraft(kv, { prefix: "alone/" }).on("error", () => {});
-    new Library({ store, namespace: "first" }).namespace = "second";
+    const keyv = new Library({ store, namespace: "first" });
+    store.on("error", () => {});
+    keyv.namespace = "second";
     expect(store.namespace).toBe("second");
+  });
+
+  test("is not assumed if the program forwards the store's errors as Keyv does", () => {
+    class Cache extends EventEmitter {
+      store = new KeyvKvraft(kv, { prefix: "forwarded/" }).on("error", (error) => this.emit("error", error));
+      keyv = new Library({ store: this.store, namespace: "pages" });
+    }
+    expect(new Cache().store.namespace).toBe("pages");
   });
 
   test("on another store without a prefix needs another namespace", async () => {
