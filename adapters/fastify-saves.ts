@@ -1,4 +1,4 @@
-// The `compareAndSet` of the session store, with which @fastify/session 11.2 saves a session that it has loaded.
+// The `compareAndSet` of the session store, with which @fastify/session saves a session that it has loaded.
 //
 // A session's *generation* is an id that changes at `regenerate`, while its key stays. A save must fail unless the
 // stored session has the expected generation, so that a slow request cannot undo a logout. Within one generation, the
@@ -12,7 +12,8 @@ import { isDeepStrictEqual } from "node:util";
 import type { Entry, TxnOp, Value } from "../kvraft/internal.js";
 import { InvalidArgumentError } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
-import { sessionEnded } from "./session-writes.js";
+import type { Origin, SessionOrigins } from "./session-origins.js";
+import { isSuccessor, sessionEnded } from "./session-writes.js";
 import type { SharedReads } from "./shared-reads.js";
 import { cookieSettingsOf, needsRenewal, sessionOf, ttlOf, type StoredSession } from "./stored-session.js";
 
@@ -26,6 +27,8 @@ interface Save {
   readonly sequence: number;
   readonly id: string;
   readonly expectedGeneration: string;
+  /** If a program reuses ids, the sessions before and after a logout have the same generation. */
+  readonly origin: Origin;
   /** The session's JSON at the time of the call. */
   readonly text: string;
   /** Whether the same request has an earlier save in flight, whose change this one may take back. */
@@ -34,6 +37,7 @@ interface Save {
 
 export class FastifySaves {
   readonly #reads: SharedReads;
+  readonly #origins: SessionOrigins;
   readonly #defaultTtlMs: number;
   readonly #minRenewalMs: number;
   /** The newest save in flight that changes a session, by id. */
@@ -42,8 +46,9 @@ export class FastifySaves {
   readonly #lastSaves = new Map<StoredSession, Save>();
   #calls = 0;
 
-  constructor(reads: SharedReads, defaultTtlMs: number, minRenewalMs: number) {
+  constructor(reads: SharedReads, origins: SessionOrigins, defaultTtlMs: number, minRenewalMs: number) {
     this.#reads = reads;
+    this.#origins = origins;
     this.#defaultTtlMs = defaultTtlMs;
     this.#minRenewalMs = minRenewalMs;
   }
@@ -56,7 +61,15 @@ export class FastifySaves {
     session: StoredSession,
   ): Promise<void> {
     const followsOwnSave = this.#lastSaves.has(session);
-    const save = { sequence: ++this.#calls, id, expectedGeneration, text: JSON.stringify(session), followsOwnSave };
+    const origin = this.#origins.originOf(id, session);
+    const save = {
+      sequence: ++this.#calls,
+      id,
+      expectedGeneration,
+      origin,
+      text: JSON.stringify(session),
+      followsOwnSave,
+    };
     this.#lastSaves.set(session, save);
     try {
       await keys.keepOpen((openKeys) => this.#run(openKeys, save));
@@ -96,10 +109,11 @@ export class FastifySaves {
     }
   }
 
-  async #read(keys: PrefixedKeys, { id, expectedGeneration }: Save): Promise<Entry> {
+  async #read(keys: PrefixedKeys, { id, expectedGeneration, origin }: Save): Promise<Entry> {
     const entry = await this.#reads.entry(keys, id);
-    if (entry !== null && generationOf(sessionOf(entry), id) === expectedGeneration) return entry;
-    throw sessionEnded();
+    const isExpected = entry !== null && generationOf(sessionOf(entry), id) === expectedGeneration;
+    if (!isExpected || (await isSuccessor(keys, id, entry, origin))) throw sessionEnded();
+    return entry;
   }
 
   /** Writes `value` if the key still holds the value of `entry`, and returns whether it did. */

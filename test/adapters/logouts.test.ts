@@ -67,18 +67,61 @@ describe.each([
       await Promise.all([set("id", OF_REQUEST), reads]);
     }));
 
-  test("a program that reuses a destroyed id gets an error, also after a clear", async () => {
+  test.for(Object.keys(ENDINGS))("a program saves its own data under the same id after each %s", async (ending) => {
     await using kv = await openStore();
-    const { get, set, destroy, clear } = sessionsOf(wrap(kv));
-    await set("id", SESSION);
-    await destroy("id");
-    await clear();
-    await expect(set("id", SESSION)).rejects.toMatchObject({
-      code: "ENOENT",
-      message: expect.stringContaining("new id"),
-    });
-    expect(await get("id")).toBeNull();
+    const store = sessionsOf(wrap(kv));
+    for (let round = 0; round < 3; round++) {
+      await store.set("id", SESSION);
+      expect([await store.get("id"), await store.length()]).toStrictEqual([SESSION, 1]);
+      await store.set("id", { ...(await store.get("id")), round });
+      expect(await store.get("id")).toEqual({ ...SESSION, round });
+      await ENDINGS[ending](store);
+      expect(await store.get("id")).toBeNull();
+    }
   });
+
+  test("data from before a logout is refused, also in a copy and after the id is reused", async () => {
+    await using kv = await openStore();
+    const { get, set, all, destroy } = sessionsOf(wrap(kv));
+    await set("id", { ...SESSION, cart: { items: 1 } });
+    const loaded = await get("id");
+    const stale = [loaded, { ...loaded }, { cookie: {}, cart: loaded.cart }, (await all()).id];
+    await destroy("id");
+    for (const successor of [null, { cookie: {}, user: "bob" }]) {
+      if (successor !== null) await set("id", successor);
+      for (const data of stale) await expect(set("id", data)).rejects.toMatchObject({ code: "ENOENT" });
+      await set("id", OF_REQUEST);
+      expect(await get("id")).toEqual(successor);
+    }
+    await set("other", loaded);
+    expect(await get("other")).toEqual(loaded);
+  });
+
+  test("a touch from before a logout leaves the next session its cookie and its TTL", async () => {
+    await using kv = await openStore();
+    const { get, set, touch, destroy } = sessionsOf(wrap(kv));
+    await set("id", { cookie: { expires: new Date(Date.now() + 30 * DAY_MS) } });
+    const remembered = await get("id");
+    await destroy("id");
+    await set("id", SESSION);
+    await touch("id", remembered);
+    expect(await get("id")).toEqual(SESSION);
+    expect((await kv.entry("s/id")).ttlMs).toBeLessThanOrEqual(DAY_MS);
+  });
+
+  test("a loaded session is not saved, however its save overlaps a logout", () =>
+    withSlowSyncs(async ({ clerk, ends, runtime }) => {
+      const otherClerk = makeClerk(ends(), { runtime });
+      const [one, two] = [clerk, otherClerk].map((each) => sessionsOf(wrap(each)));
+      // From the second round on, the id is a reused one.
+      for (const saveAtMs of [0, 0, 10, 19, 20, 21, 30, 40, 200]) {
+        await one.set("id", SESSION);
+        const loaded = await two.get("id");
+        const saving = runtime.clock.sleep(saveAtMs).then(() => two.set("id", loaded).catch(() => {}));
+        await Promise.all([runtime.clock.sleep(20).then(() => one.destroy("id")), saving]);
+        expect([await two.get("id"), await two.length()], `a save at ${saveAtMs} ms`).toEqual([null, 0]);
+      }
+    }));
 
   test.for(["set", "touch"])("a %s whose cookie has expired destroys the session", async (method) => {
     await using kv = await openStore();
@@ -97,16 +140,6 @@ describe.each([
     await touch("id", { cookie: { expires: new Date(Date.now() + 30 * DAY_MS) } });
     const { entries } = await kv.list("s/", { withTtl: true });
     expect(entries).toMatchObject([{ key: "s/id/%destroyed", ttlMs: DAY_MS }]);
-  });
-
-  test("a save deletes a destroyed session that a process without markers has saved again", async () => {
-    await using kv = await openStore();
-    const { set, destroy } = sessionsOf(wrap(kv));
-    await set("id", SESSION);
-    await destroy("id");
-    await kv.putJSON("s/id", SESSION);
-    await set("id", OF_REQUEST);
-    expect(await keysOf(kv)).toEqual(["s/id/%destroyed"]);
   });
 
   test("a logout in a full store leaves its marker", async () => {
