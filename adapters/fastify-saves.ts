@@ -15,11 +15,8 @@ import type { PrefixedKeys } from "./prefixed-keys.js";
 import type { Origin, SessionOrigins } from "./session-origins.js";
 import { isSuccessor, sessionEnded } from "./session-writes.js";
 import type { SharedReads } from "./shared-reads.js";
-import { cookieSettingsOf, needsRenewal, sessionOf, ttlOf, type StoredSession } from "./stored-session.js";
-
-interface FastifySession extends StoredSession {
-  readonly __fastifySessionMetadata?: { readonly generation?: string };
-}
+import { asReused, cookieSettingsOf, isReused, needsRenewal, sessionOf, ttlOf } from "./stored-session.js";
+import type { FastifySession, StoredSession } from "./stored-session.js";
 
 /** One call of `compareAndSet`. */
 interface Save {
@@ -91,8 +88,9 @@ export class FastifySaves {
     const isNewest = save.sequence > (this.#newestChanges.get(save.id)?.sequence ?? 0);
     if (!isRenewal && isNewest) this.#newestChanges.set(save.id, save);
 
+    const text = !isRenewal && isReused(entry) ? asReused(save.text) : save.text;
     for (;;) {
-      const isWritten = await this.#swap(keys, save.id, entry, isRenewal ? entry.value : save.text, leftMs);
+      const isWritten = await this.#swap(keys, save.id, entry, isRenewal ? entry.value : text, leftMs);
       if (isWritten) return;
       const current = await this.#read(keys, save);
       if (current.modified === entry.modified) {

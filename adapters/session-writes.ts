@@ -24,6 +24,7 @@ import type { Comparison, Entry, TxnOp } from "../kvraft/internal.js";
 import { hasCode, isOutage } from "./error-codes.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 import type { Origin, Revision } from "./session-origins.js";
+import { asReused } from "./stored-session.js";
 
 /** A day, which outlasts any request. */
 const MARKER_TTL_MS = 86_400_000;
@@ -48,10 +49,12 @@ export async function saveNewSession(keys: PrefixedKeys, save: Save): Promise<nu
   if (keys.isWrapped) return await saveNewThroughWrapper(keys, save);
 
   const marker = markerOf(keys, save.id);
-  const put = putOf(keys, save);
-  const reuse: TxnOp = ["put", marker, REUSED, { ttlMs: MARKER_TTL_MS }];
+  const reuse: TxnOp[] = [
+    putOf(keys, { ...save, text: asReused(save.text) }),
+    ["put", marker, REUSED, { ttlMs: MARKER_TTL_MS }],
+  ];
   const { revision } = await keys.use((clerk) =>
-    clerk.compare([[marker, "value", "=", ENDED]], [put, reuse], [put], keys.limits),
+    clerk.compare([[marker, "version", "=", 0]], [putOf(keys, save)], reuse, keys.limits),
   );
   return revision;
 }
@@ -134,6 +137,7 @@ async function saveNewThroughWrapper(keys: PrefixedKeys, { id, text, ttlMs }: Sa
   const entry = await keys.entry(id);
   // A logout has followed this save.
   if (entry === null || (marker.value === ENDED && entry.modified < marker.modified)) return 0;
+  if (asReused(text) !== text) await keys.put(id, asReused(text), ttlMs);
   if (marker.value === ENDED) await putMarker(keys, id, REUSED);
   return entry.modified;
 }

@@ -9,6 +9,29 @@ export interface StoredSession {
   readonly cookie: { readonly expires?: Date | string | false | null | undefined };
 }
 
+export interface FastifySession extends StoredSession {
+  __fastifySessionMetadata?: { readonly generation?: string; readonly reusedGeneration?: string };
+}
+
+/**
+ * Returns the text under which a session is stored if its id has been used before a logout. Release 0.14.0 lets a stale
+ * Fastify session overwrite any that has its generation, which is that id. So the generation is stored in another
+ * field.
+ */
+export function asReused(text: string): string {
+  if (!text.includes("__fastifySessionMetadata")) return text;
+  const session = JSON.parse(text) as FastifySession;
+  const reusedGeneration = session.__fastifySessionMetadata?.generation;
+  if (reusedGeneration === undefined) return text;
+  return JSON.stringify({ ...session, __fastifySessionMetadata: { generation: "reused", reusedGeneration } });
+}
+
+export function isReused({ key, value }: Entry): boolean {
+  return (
+    (fromJson("sessionStore", key, value) as FastifySession).__fastifySessionMetadata?.reusedGeneration !== undefined
+  );
+}
+
 /**
  * A key's expiry lags behind its cookie's by the latency of a call. The two count as equal if the lag is within both
  * this time and this fraction of the time left.
@@ -21,7 +44,9 @@ const MAX_LAG_FRACTION = 0.1;
  * stored expiry may be stale. A later `session.save()` would turn a stale expiry into a TTL that is too short.
  */
 export function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
-  const session = fromJson("sessionStore", key, value) as StoredSession;
+  const session = fromJson("sessionStore", key, value) as FastifySession;
+  const generation = session?.__fastifySessionMetadata?.reusedGeneration;
+  if (generation !== undefined) session.__fastifySessionMetadata = { generation };
   if (!session?.cookie?.expires || remainingMs === undefined) return session;
 
   const expires = new Date(wallClock.now() + remainingMs);

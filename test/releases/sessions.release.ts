@@ -46,11 +46,12 @@ describe.each([
     }
   });
 
-  test("the latest release reads and ends a session whose id was reused", async () => {
+  test("the latest release ends a session whose id was reused", async () => {
     const { old, upgraded, browser } = await startBoth();
     for (const user of ["ada", "bob", "eve"]) {
       await browser.call(upgraded, "login", user);
-      expect(await browser.call(old, "me")).toEqual({ user });
+      // Under Fastify, the latest release must not load it, because it could save it after the next logout and login.
+      expect(await browser.call(old, "me")).toEqual(start === startExpress ? { user } : {});
       await browser.call(old, "logout");
       expect(await browser.call(upgraded, "me")).toEqual({});
     }
@@ -65,8 +66,9 @@ describe.each([
       await browser.call(apps.old, "logout");
       await browser.call(apps.upgraded, "login", "bob");
       await finish();
-      // The latest release cannot tell the two sessions apart, and so ends both.
-      expect(await browser.call(apps.upgraded, "me")).toEqual(which === "old" ? {} : { user: "bob" });
+      // Under Express, the latest release cannot tell the two sessions apart, and so ends both.
+      const endsBoth = which === "old" && start === startExpress;
+      expect(await browser.call(apps.upgraded, "me")).toEqual(endsBoth ? {} : { user: "bob" });
     },
   );
 });

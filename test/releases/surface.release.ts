@@ -34,7 +34,7 @@ const DAMAGES: readonly (readonly [string, Damage])[] = [
   ["command: kvraft completion", { files: CODE, from: "completion <shell>", to: "complete <shell>" }],
   ["flag: kvraft list --keys-only", { files: CODE, from: "keysOnly", to: "namesOnly" }],
   ["route: /healthz (text/plain)", { files: CODE, from: '"/healthz"', to: '"/health"' }],
-  ["field: /status.uptimeMs", { files: CODE, from: "uptimeMs", to: "ageMs" }],
+  ["field: /status.uptimeMs", { files: CODE, from: "uptimeMs", to: "runningForMs" }],
   ["metric: kvraft_store_bytes (gauge)", { files: CODE, from: "store_bytes", to: "store_size" }],
   ["error code: STORE_FULL", { files: CODE, from: '"STORE_FULL"', to: '"FULL"' }],
 ];

@@ -50,7 +50,7 @@ export const KEY_METHODS: Methods = {
   "clerk.putJSON": solo(({ clerk }, { key, value, options }) =>
     clerk.putJSON(key, { value, list: [1, null] }, { ...options, ttlMs: HOUR_MS }),
   ),
-  "clerk.putJSON of a Map": solo(({ clerk }, { key, options }) => clerk.putJSON(key, new Map(), options)),
+  "clerk.putJSON of a Map": solo(({ clerk }, { key, options }) => clerk.putJSON(key, new Map([[1, 2]]), options)),
   "clerk.putIf": write(({ clerk }, { key, value, options }) => clerk.putIf(key, value, 0, options)),
   "clerk.putIf at its version": solo(async ({ clerk }, { key, value, options }) => {
     const version = (await clerk.entry(key))?.version ?? 0;
