@@ -54,7 +54,7 @@ export async function startExpress({ express, session }, store) {
   const routes = routesOf(gate);
   const app = express().use(session({ ...SETTINGS, store, resave: false, genid: () => DEVICE }));
   app.get("/:route/:user", (request, response, next) => {
-    handle(routes, request).then((data) => response.json(data), next);
+    void handle(routes, request).then((data) => response.json(data), next);
   });
   const server = app.listen(0, "127.0.0.1");
   await once(server, "listening");
