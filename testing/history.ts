@@ -53,7 +53,7 @@ export class StoreHistory {
     // Unlike in etcd, a new key's version does not always start at 1: it starts above the versions of all deleted keys.
     // `othersDelete` tells the checker that keys outside this history may have been deleted too, so it accepts any
     // first version.
-    return checkLinearizable(history, { othersDelete: true, maxNodes: MAX_SEARCH_NODES });
+    return checkLinearizable(history, { othersDelete: true, missingAsEmpty: false, maxNodes: MAX_SEARCH_NODES });
   }
 
   #recordWrite(op: WriteOp, pending: Promise<unknown>): void {

@@ -93,6 +93,16 @@ test.each(["kvraft", "jepsen"] as const)("kvraft check suggests and takes the fl
   expect(judge(file, { ...options, missingAsEmpty: true }).verdict).toBe("linearizable");
 });
 
+test("kvraft check needs no flag for the Clerk's gets, and an ignored get of null still counts as one", async () => {
+  const verdictOf = async (history: HistoryEvent[], ignoreNilReads: boolean) => {
+    const file = await readEntries(Buffer.from(toJsonLines(history)), () => {});
+    const flags = { format: undefined, initial: undefined, ignoreNilReads, missingAsEmpty: false };
+    return judge(file, { ...flags, limits: () => ({}) }).verdict;
+  };
+  expect(await verdictOf(inSequence(get(""), put("a"), get("a")), false)).toBe("linearizable");
+  expect(await verdictOf(inSequence(get(null), get("")), true)).toBe("not-linearizable");
+});
+
 test("a harness may record the Clerk's gets as they are", () =>
   simulate({ seed: SEED }, async (runtime) => {
     const network = new Network(runtime);

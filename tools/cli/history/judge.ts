@@ -42,7 +42,9 @@ function judgeOwn(
   const parsed = parseValue(initial) ?? null;
   const initialValue = parsed === null || typeof parsed === "string" ? parsed : (initial as string);
   const lines = entries.map(({ line }) => line);
-  const result = check(events, lines, { ...limits(), missingAsEmpty, initialValue });
+  // The checker takes a get of null as proof that "" means "empty", but it does not see the ignored gets.
+  const emptyGets = missingAsEmpty || ignoreNilReads ? { missingAsEmpty } : {};
+  const result = check(events, lines, { ...limits(), ...emptyGets, initialValue });
   if (result.warning !== undefined) return { ...result, notes: [result.warning] };
   if (!result.counterexample?.some(({ f, type }) => f === "cas" && type === "fail")) return result;
   return {
