@@ -6,14 +6,7 @@ import type { AddressInfo } from "node:net";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 
 import type { Caller, Services } from "../labrpc/internal.js";
-import {
-  CALL_OPTIONS,
-  checkOptions,
-  heaviestGroup,
-  InvalidArgumentError,
-  portNumber,
-  timeOfDay,
-} from "../runtime/index.js";
+import { closeOptionsOf, heaviestGroup, InvalidArgumentError, portNumber, timeOfDay } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, NodeCertificates, Users } from "./auth/auth-policy.js";
 import { chainOf, type Chain } from "./auth/authorities.js";
@@ -235,9 +228,8 @@ class TcpServer implements TransportServer, SessionHost {
     this.address = { host: bound.address, port: bound.port };
   }
 
-  close(options: CallOptions = {}): Promise<void> {
-    checkOptions("close", options, CALL_OPTIONS);
-    const { signal, timeoutMs = CLOSE_TIMEOUT_MS } = options;
+  close(options?: CallOptions): Promise<void> {
+    const { signal, timeoutMs = CLOSE_TIMEOUT_MS } = closeOptionsOf(options);
     this.#closed ??= this.#close(timeoutMs);
     if (signal?.aborted) {
       this.#destroySockets();

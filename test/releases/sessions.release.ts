@@ -48,7 +48,9 @@ describe.each([
 
   test("the latest release ends a session whose id was reused", async () => {
     const { old, upgraded, browser } = await startBoth();
-    for (const user of ["ada", "bob", "eve"]) {
+    await browser.call(old, "login", "ada");
+    await browser.call(old, "logout");
+    for (const user of ["bob", "eve"]) {
       await browser.call(upgraded, "login", user);
       // Under Fastify, the latest release must not load it, because it could save it after the next logout and login.
       expect(await browser.call(old, "me")).toEqual(start === startExpress ? { user } : {});

@@ -15,7 +15,10 @@ import { CALL_SAMPLES } from "../harness/samples.js";
 import { findCallsWithOptions } from "./option-calls.js";
 import { EXEMPT, TABLE, type Call } from "./options-table.js";
 
-const calls = findCallsWithOptions();
+/** A `close` ignores what it does not understand, because programs pass it as a callback (kvraft/contract/holders). */
+const isClose = (name: string): boolean => name.endsWith(".close");
+
+const calls = new Map([...findCallsWithOptions()].filter(([name]) => !isClose(name)));
 
 beforeAll(() => {
   // A call that drops its options falls back to its defaults, and those must not reach a real address.
