@@ -5,6 +5,8 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, dirname, join, resolve } from "node:path";
 
+import { stripComments } from "jsonc-parser";
+
 import { readTextFile } from "../../runtime/input/files.js";
 import { parseJson } from "../../runtime/input/json.js";
 
@@ -46,7 +48,7 @@ function optionsIn(file: string, extenders: readonly string[]): CompilerOptions 
 
 function readConfig(file: string): Config {
   try {
-    return parseJson(readTextFile(file)) ?? {};
+    return parseJson(readTextFile(file, stripComments)) ?? {};
   } catch (error) {
     throw new SyntaxError(`${file}: ${(error as Error).message}`, { cause: error });
   }
