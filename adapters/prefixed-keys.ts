@@ -13,6 +13,7 @@ import {
   LOCKS,
   MAX_TTL_MS,
   readValue,
+  resumingScan,
   unwrappedCoreOf,
   type Clerk,
   type ClerkCore,
@@ -29,7 +30,6 @@ import {
   type CallOptions,
 } from "../runtime/index.js";
 import { guardedSource, type ClerkSource } from "./clerk-source.js";
-import { hasCode } from "./error-codes.js";
 
 /** The options that all adapters take. */
 export interface AdapterOptions {
@@ -176,18 +176,9 @@ export class PrefixedKeys {
     const { start = "", ...listOptions } = options;
     const clerk = this.source.clerk ?? (await this.#waitForClerk(options.signal));
 
-    let position: { after?: string } = {};
-    for (;;) {
-      try {
-        for await (const entry of clerk.scan(this.keyOf(start), { ...this.limits, ...position, ...listOptions })) {
-          position = { after: entry.key };
-          const name = this.nameOf(entry.key);
-          if (name !== null) yield [name, entry];
-        }
-        return;
-      } catch (error) {
-        if (!hasCode(error, "COMPACTED")) throw error;
-      }
+    for await (const entry of resumingScan(clerk, this.keyOf(start), { ...this.limits, ...listOptions })) {
+      const name = this.nameOf(entry.key);
+      if (name !== null) yield [name, entry];
     }
   }
 

@@ -3,6 +3,7 @@
 
 import type { Command } from "commander";
 
+import { resumingScan } from "../../../kvraft/internal.js";
 import { claimOf } from "../../../kvraft/client/locks/claims.js";
 import { isInQueue, JOBS, LOCKS } from "../../../kvraft/commands.js";
 import type { Entry } from "../../../kvraft/internal.js";
@@ -15,7 +16,7 @@ import type { Outside } from "../outside.js";
 import { table } from "../table.js";
 import { checkArguments } from "../value.js";
 import { durationCell, nameCell } from "./cells.js";
-import { readableParts, resumingScan } from "./reading.js";
+import { readableParts } from "./reading.js";
 
 const locksFlags = { limit: setting(integer(1), 1000, "<n>", "maximum number of locks to print") };
 
@@ -90,7 +91,7 @@ async function readQueues(
   const queues = new Map<string, Queue>();
   let more = false;
   const read = async (prefix: string): Promise<void> => {
-    for await (const entry of resumingScan(context, prefix, {})) {
+    for await (const entry of resumingScan(context.client.clerk, prefix, context.limits)) {
       const { key } = entry;
       const name = key.slice(0, key.lastIndexOf("/") + 1);
       if (name === LOCKS || name === JOBS || !isInQueue(name, key)) continue;

@@ -1,15 +1,7 @@
 // Helpers for the commands that read a whole store (`usage`, `locks`, `leases` and `export`): the caller's permissions,
-// long scans and progress.
+// and progress.
 
-import {
-  CompactedError,
-  coreOf,
-  type ClerkCore,
-  RecalledError,
-  Surveyor,
-  type Entry,
-  type ListOptions,
-} from "../../../kvraft/internal.js";
+import { coreOf, Surveyor, type ClerkCore } from "../../../kvraft/internal.js";
 import { warn } from "../command.js";
 import { isOfDirectory, type StoreContext } from "../store-options.js";
 import type { Outside } from "../outside.js";
@@ -37,31 +29,6 @@ export async function readableParts(
     warn(outside, `this user may read ${parts.length === 0 ? "none of these keys" : `only the keys below ${shown}`}`);
   }
   return parts;
-}
-
-/**
- * Scans a prefix. If writes compact the scan's revision, it goes on behind the last key at the
- * latest revision. The first page of a scan cannot be compacted, so each attempt makes progress.
- */
-export async function* resumingScan(
-  { client, limits }: StoreContext,
-  prefix: string,
-  options: Pick<ListOptions, "keysOnly" | "withTtl" | "signal">,
-): AsyncGenerator<Entry> {
-  let after: string | undefined;
-  for (;;) {
-    try {
-      const rest = { ...limits, ...options, ...(after !== undefined && { after }) };
-      for await (const entry of client.clerk.scan(prefix, rest)) {
-        after = entry.key;
-        yield entry;
-      }
-      return;
-    } catch (error) {
-      // A `RecalledError` says that earlier pages may be wrong, so the scan cannot go on from them.
-      if (!(error instanceof CompactedError) || error instanceof RecalledError) throw error;
-    }
-  }
 }
 
 /** Runs `work` with a progress bar on standard error, and erases the bar afterwards. */
