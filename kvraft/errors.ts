@@ -171,11 +171,12 @@ export class TooManyWatchesError extends KvraftError {
 export class LeaseEndedError extends KvraftError {
   static override kvraftName = "LeaseEndedError";
 
-  constructor(call: string, key?: string, isClosed = false) {
+  constructor(
+    call: string,
+    key?: string,
+    what = "has ended or is about to expire; create a new lease and put its keys again",
+  ) {
     const which = key === undefined ? "the lease" : `the lease for ${show(key)}`;
-    const what = isClosed
-      ? "has ended, because its Clerk was closed"
-      : "has ended or is about to expire; create a new lease and put its keys again";
     super("LEASE_ENDED", `${call}: ${which} ${what}`);
   }
 }

@@ -49,7 +49,9 @@ export {
   TransactionResultAt,
 } from "./commands.js";
 export { isQuery, isWriteOp } from "./command-checks.js";
-export { reserveShareOf, ReserveShare } from "./server/reserve-shares.js";
+export { reserveShareOf } from "./server/reserve-shares.js";
+export { ReserveShare } from "./server/reserve-share.js";
+export { steersWorkers } from "./server/queue-shares.js";
 export { addsData, isCommandFor, isShardKind, minClusterVersion, setsTtl, touchedByWrite } from "./command-table.js";
 export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
 export { RecalledError, show as showKey } from "./errors.js";
@@ -84,7 +86,8 @@ export { toJson } from "./client/json.js";
 export { bindMethods } from "./client/leases/bind-methods.js";
 export { checkOnRead } from "./client/leases/checked-signal.js";
 export { MIN_KEEP_ALIVE_TTL_MS, checkTtl } from "./client/leases/lease.js";
-export { isQueueKey, QUEUE_TASKS, QUEUE_WORKERS, isText } from "./commands.js";
+export { isQueueKey, QueuePart, isText } from "./commands.js";
+export { checkSurplus } from "./surplus-arguments.js";
 
 // For users' tests: makes calls wait until a store has caught up with fake timers.
 export { fakeTimeGate } from "./client/fake-time-gate.js";
@@ -144,3 +147,5 @@ export { highestNumberOf, rebasedSnapshot } from "./store/snapshots/rebase.js";
 export { RestoredState } from "./store/snapshots/restored-state.js";
 export { SnapshotDigest } from "./store/snapshots/snapshot-digest.js";
 export { encodeChunks, FORMAT, type SnapshotHeader } from "./store/snapshots/store-snapshot.js";
+export { claimOf, claimSuffix } from "./client/locks/claims.js";
+export { resumingScan } from "./client/ranges/resuming-scan.js";

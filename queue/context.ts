@@ -1,8 +1,19 @@
 // What the parts of a queue share: its Clerk, its keys, and its source of time.
 
+import { hostname } from "node:os";
+
 import { coreOf, newLeaseId, type Clerk } from "../kvraft/internal.js";
-import { emitWarning, Internal, sleepOn, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
+import {
+  emitWarning,
+  getOrMake,
+  Internal,
+  sleepOn,
+  type CallOptions,
+  type Clock,
+  type Runtime,
+} from "../runtime/index.js";
 import { Layout } from "./layout.js";
+import { Names } from "./names.js";
 import type { WorkSettings } from "./options.js";
 import type { Reporter } from "./reporter.js";
 
@@ -10,6 +21,7 @@ export interface QueueContext {
   readonly name: string;
   readonly kv: Clerk;
   readonly keys: Layout;
+  readonly names: Names;
   readonly runtime: Runtime;
 }
 
@@ -17,6 +29,8 @@ export interface QueueContext {
 export interface WorkerContext extends QueueContext {
   readonly settings: WorkSettings;
   readonly reporter: Reporter;
+  /** Calls the handler in the async context of `work`. */
+  readonly callHandler: WorkSettings["handler"];
   /**
    * `busy` counts the handlers that run. The dispatcher keeps to the concurrency too, but it prefetches, and cannot see
    * a handler that goes on after `finish`, or after its lease.
@@ -41,12 +55,17 @@ const PROGRAM_RUNTIME: Runtime = {
   random: { next: () => Math.random(), int: (low, high) => low + Math.floor(Math.random() * (high - low + 1)) },
   timeOfDay: () => Date.now(),
   warn: emitWarning,
+  hostname: hostname(),
+  pid: process.pid,
 };
+
+const namesByClerk = new WeakMap<Clerk, Names>();
 
 export function contextOf(kv: Clerk, name: string): QueueContext {
   const runtime = coreOf(kv)?.runtime ?? PROGRAM_RUNTIME;
   // A lease's id has 52 random bits.
-  return { name, kv, runtime, keys: new Layout(name, newLeaseId(runtime).toString(36)) };
+  const names = getOrMake(namesByClerk, kv, () => new Names(newLeaseId(runtime).toString(36)));
+  return { name, kv, runtime, names, keys: new Layout(name) };
 }
 
 /** The options of a worker's own calls. They wait out an outage, even on a Clerk with a default timeout. */

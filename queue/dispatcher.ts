@@ -6,12 +6,13 @@
 //
 // The lock only chooses the dispatcher. What keeps a former one from handing out a task twice is the *fence*: a
 // dispatcher first writes the key NAME/.dispatcher, then reads the claims, and each of its rounds requires that key to
-// be unchanged.
+// be unchanged. A round with claims also requires that the queue is not paused.
 
-import { codeOf, type Comparison, type Lease, type TxnOp } from "../kvraft/internal.js";
+import type { Comparison, Lease, TxnOp } from "../kvraft/internal.js";
 import { afterMicrotasks, alarmIn, onAbort, timeOfDay } from "../runtime/index.js";
 import { isNote, readClaims, type Claim } from "./claims.js";
 import { untilAborted, type WorkerContext } from "./context.js";
+import { lacksRoom } from "./errors.js";
 import { Head } from "./head.js";
 import type { Lane } from "./layout.js";
 import { Roster, type WorkerLoad } from "./roster.js";
@@ -19,8 +20,6 @@ import { takeOver } from "./takeover.js";
 
 /** The most tasks that one round hands out, and the most claims that it deletes. */
 const MAX_ROUND_SIZE = 1000;
-/** The store may take a smaller round after these errors. */
-const TOO_LARGE = ["VALUE_TOO_LARGE", "STORE_FULL", "DISK_FULL"];
 /** A wait for a delayed task reads the wall clock this often, because it may have been adjusted. */
 const MAX_TIMER_MS = 10_000;
 
@@ -33,6 +32,9 @@ export class Dispatcher {
   readonly #call = untilAborted(this.#stop.signal);
   /** It halves when the store refuses a round, and grows by one with each round that it takes. */
   #roundSize = MAX_ROUND_SIZE;
+  #isPaused = false;
+  /** Takeovers run one after another, because each holds the data of some tasks. */
+  #takeovers = Promise.resolve();
   #reading: Promise<void> | undefined;
   #wake: (() => void) | undefined;
 
@@ -82,16 +84,33 @@ export class Dispatcher {
     // Both branches write, because the condition is only there to admit the write to a full store.
     const { revision } = await kv.compare([[keys.workers + worker, "version", ">", 0]], [write], [write], this.#call);
 
-    const claims = await readClaims(this.#context, keys.claims, this.#call);
+    const [claims, pause] = await Promise.all([
+      readClaims(this.#context, keys.claims, this.#call),
+      kv.entry(keys.paused, this.#call),
+    ]);
     for (const claim of claims) {
       // A worker whose key is gone must be in the roster too, so that it gets its takeover.
       this.#roster.setConcurrency(claim.worker, 0);
       if (!isNote(claim.key)) this.#roster.restore(claim);
     }
 
+    this.#isPaused = pause !== null;
+    if (this.#isPaused) this.#awaitResume().catch(this.#fail);
     this.#followWorkers().catch(this.#fail);
     this.#watchTasks(revision + 1).catch(this.#fail);
     return [keys.dispatcher, "modified", "=", revision];
+  }
+
+  /** A dispatcher learns of a pause from a failed round, so it needs this watch only while the pause lasts. */
+  async #awaitResume(): Promise<void> {
+    const { kv, keys } = this.#context;
+    for await (const { values } of kv.follow(keys.paused, { signal: this.#stop.signal })) if (values.size === 0) break;
+    this.#isPaused = false;
+    this.#wake?.();
+  }
+
+  get #wantsTask(): boolean {
+    return !this.#isPaused && this.#roster.wantsTask;
   }
 
   async #followWorkers(): Promise<void> {
@@ -101,7 +120,9 @@ export class Dispatcher {
       for (const name of this.#roster.workerNames) {
         if (values.has(keys.workers + name)) continue;
         this.#roster.removeWorker(name);
-        reporter.retry(this.#stop.signal, () => takeOver(this.#context, name, this.#call)).catch(this.#fail);
+        const settle = (): Promise<void> =>
+          reporter.retry(this.#stop.signal, () => takeOver(this.#context, name, this.#call));
+        this.#takeovers = this.#takeovers.then(settle).catch(this.#fail);
       }
       this.#wake?.();
     }
@@ -136,11 +157,11 @@ export class Dispatcher {
 
   /** Assigns the tasks in the roster at once, so that a task which ends during the round still frees its slot. */
   #assignTasks(): Map<WorkerLoad, Claim> {
-    const { keys, runtime } = this.#context;
+    const { keys, names, runtime } = this.#context;
     const nowMs = timeOfDay(runtime);
     const tasks: string[] = [];
     const shares = new Map<WorkerLoad, number>();
-    while (tasks.length < this.#roundSize && this.#roster.wantsTask) {
+    while (tasks.length < this.#roundSize && this.#wantsTask) {
       const task = this.#takeDueTask(nowMs);
       if (task === undefined) break;
       tasks.push(task);
@@ -151,7 +172,7 @@ export class Dispatcher {
     // Each worker gets consecutive tasks, which it can read with one list.
     const claims = new Map<WorkerLoad, Claim>();
     for (const [worker, share] of shares) {
-      const key = keys.claimsOf(worker.name) + keys.unique();
+      const key = `${keys.claimsOf(worker.name)}${names.next()}@${nowMs}`;
       const claim = { key, worker: worker.name, tasks: new Set(tasks.splice(0, share)) };
       this.#roster.addClaim(claim, runtime.clock.now());
       claims.set(worker, claim);
@@ -164,6 +185,7 @@ export class Dispatcher {
     const { kv, keys } = this.#context;
     const spent = this.#roster.spentClaims.splice(0, this.#roundSize);
     const conditions = [fence];
+    if (claims.size > 0) conditions.push([keys.paused, "version", "=", 0]);
     const writes = spent.map((key): TxnOp => ["delete", key]);
     for (const [{ name, concurrency }, { key, tasks }] of claims) {
       // A worker that has died or begun to close would never look at the claim, and a stalled one would return it.
@@ -176,7 +198,7 @@ export class Dispatcher {
       this.#roundSize = Math.min(this.#roundSize + 1, MAX_ROUND_SIZE);
       return ok;
     } catch (error) {
-      if (this.#roundSize === 1 || !TOO_LARGE.includes(codeOf(error))) throw error;
+      if (this.#roundSize === 1 || !lacksRoom(error)) throw error;
       this.#roundSize = Math.floor(this.#roundSize / 2);
       this.#roster.spentClaims.push(...spent);
       for (const task of [...claims.values()].flatMap(({ tasks }) => [...tasks])) {
@@ -205,7 +227,7 @@ export class Dispatcher {
 
     const woken = new Promise<void>((resolve) => (this.#wake = resolve));
     const dueInMs = Math.max(0, delayed.firstTimeMs - timeOfDay(runtime));
-    const hasTimer = dueInMs < Infinity && this.#roster.wantsTask;
+    const hasTimer = dueInMs < Infinity && this.#wantsTask;
     const timer = hasTimer ? clock.setTimeout(() => this.#wake?.(), Math.min(dueInMs, MAX_TIMER_MS)) : undefined;
     // The alarm matters only in tests. It stops fake timers from jumping past the task's due time.
     const removeAlarm = hasTimer ? alarmIn(clock, dueInMs) : undefined;

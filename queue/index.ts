@@ -3,5 +3,21 @@
  * @module kvraft/queue
  */
 
+export { TaskError, type TaskErrorOptions } from "./errors.js";
 export { openQueue } from "./queue.js";
-export type { AddOptions, Counts, DeadLetter, Queue, Task, Worker, WorkOptions } from "./contract.js";
+export type {
+  AddOptions,
+  ClearOptions,
+  Counts,
+  DeadLetter,
+  Queue,
+  QueueStatus,
+  Task,
+  TaskInfo,
+  TasksOptions,
+  TaskStateName,
+  TxOptions,
+  Worker,
+  WorkerInfo,
+  WorkOptions,
+} from "./contract.js";

@@ -1,4 +1,6 @@
-// Checks the options of `add` and `work`, and fills in the defaults.
+// Checks the options of the queue's calls, and fills in the defaults.
+
+import { types } from "node:util";
 
 import {
   checkCallback,
@@ -9,10 +11,12 @@ import {
   MIN_KEEP_ALIVE_TTL_MS,
 } from "../kvraft/internal.js";
 import { CALL_OPTIONS, checkOptions, integer, InvalidArgumentError, mustBe, number } from "../runtime/index.js";
-import type { AddOptions, Task, WorkOptions } from "./contract.js";
+import type { AddOptions, Task, TaskStateName, TxOptions, WorkOptions } from "./contract.js";
 
-const ADD_OPTIONS = [...CALL_OPTIONS, "tx", "delayMs", "id"];
-const WORK_OPTIONS = ["concurrency", "attempts", "backoffMs", "ttlMs", "onError"];
+const TX_OPTIONS = [...CALL_OPTIONS, "tx"];
+const ADD_OPTIONS = [...TX_OPTIONS, "delayMs", "id"];
+const WORK_OPTIONS = ["concurrency", "attempts", "backoffMs", "ttlMs", "taskTimeoutMs", "onError", "onDead"];
+export const STATES: readonly TaskStateName[] = ["running", "ready", "delayed", "dead"];
 
 const MAX_ID_LENGTH = 256;
 const MAX_CONCURRENCY = 10_000;
@@ -29,16 +33,30 @@ export interface WorkSettings {
   readonly attempts: number;
   readonly backoffMs: (failures: number) => number;
   readonly ttlMs: number;
+  readonly taskTimeoutMs: number;
   readonly onError: WorkOptions["onError"];
+  readonly onDead: WorkOptions<never>["onDead"];
 }
 
 export function checkAddOptions(options: AddOptions): void {
-  checkOptions("add", options, ADD_OPTIONS);
-  const { tx, delayMs, id, signal, timeoutMs } = options;
+  checkTxOptions("add", options, ADD_OPTIONS);
+  const { delayMs, id } = options;
   if (delayMs !== undefined) checkDelay(delayMs, "delayMs");
-  if (id !== undefined && !(isText(id) && id.length > 0 && id.length <= MAX_ID_LENGTH)) {
-    throw mustBe("id", `a string of 1 to ${MAX_ID_LENGTH} characters`, id);
-  }
+  if (id !== undefined) checkId(id);
+}
+
+export function checkId(id: string): void {
+  if (isText(id) && id.length > 0 && id.length <= MAX_ID_LENGTH) return;
+  throw mustBe("id", `a string of 1 to ${MAX_ID_LENGTH} characters`, id);
+}
+
+export function checkState(state: unknown): asserts state is TaskStateName {
+  if (!STATES.includes(state as TaskStateName)) throw mustBe("state", '"running", "ready", "delayed" or "dead"', state);
+}
+
+export function checkTxOptions(call: string, options: TxOptions, known = TX_OPTIONS): void {
+  checkOptions(call, options, known);
+  const { tx, signal, timeoutMs } = options;
   if (tx === undefined) return;
 
   // A Clerk has `put` too, but would not wait for the commit.
@@ -46,22 +64,29 @@ export function checkAddOptions(options: AddOptions): void {
     throw new InvalidArgumentError("tx must be the object that a transaction passes to its function", "tx");
   }
   if (signal !== undefined || timeoutMs !== undefined) {
-    throw new InvalidArgumentError("with tx, add takes no signal or timeoutMs; pass them to the transaction");
+    throw new InvalidArgumentError(`with tx, ${call} takes no signal or timeoutMs; pass them to the transaction`);
   }
 }
 
-export function settingsOf(handler: WorkSettings["handler"], options: WorkOptions = {}): WorkSettings {
+export function generatorError(): Error {
+  return new InvalidArgumentError("the handler of work is a generator, which would never run; pass an async function");
+}
+
+export function settingsOf(handler: WorkSettings["handler"], options: WorkOptions<never> = {}): WorkSettings {
   if (typeof handler !== "function") throw mustBe("the handler of work", "a function", handler);
+  if (types.isGeneratorFunction(handler)) throw generatorError();
   checkOptions("work", options, WORK_OPTIONS);
   const { concurrency = 1, attempts = DEFAULT_ATTEMPTS, backoffMs = DEFAULT_BACKOFF_MS } = options;
-  const { ttlMs = DEFAULT_TTL_MS, onError } = options;
+  const { ttlMs = DEFAULT_TTL_MS, taskTimeoutMs = Infinity, onError, onDead } = options;
 
   integer(1, MAX_CONCURRENCY)(concurrency, "concurrency");
   if (attempts !== Infinity) integer(1)(attempts, "attempts");
   checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
+  if (taskTimeoutMs !== Infinity) number(1, MAX_TTL_MS)(taskTimeoutMs, "taskTimeoutMs");
   checkCallback("onError", onError);
+  checkCallback("onDead", onDead);
   const backoff = typeof backoffMs === "function" ? backoffMs : doubling(checkDelay(backoffMs, "backoffMs"));
-  return { handler, concurrency, attempts, backoffMs: backoff, ttlMs, onError };
+  return { handler, concurrency, attempts, backoffMs: backoff, ttlMs, taskTimeoutMs, onError, onDead };
 }
 
 function doubling(firstMs: number): (failures: number) => number {

@@ -1,66 +1,82 @@
-// Reports a worker's errors to the program, through `onError` or in warnings, and retries after those of the store.
-
-import { inspect, types } from "node:util";
+// Reports a worker's errors and dead letters to the program, through its callbacks or in warnings, and retries after
+// the errors of the store.
 
 import { codeOf, isFatal } from "../kvraft/internal.js";
-import { Backoff, visibleJson, type Runtime } from "../runtime/index.js";
+import { Backoff, visibleJson, visibleLine, type Runtime } from "../runtime/index.js";
+import type { DeadLetter } from "./contract.js";
+import { isClosed, textOf } from "./errors.js";
 import { idOf, type TaskState } from "./layout.js";
 import type { WorkSettings } from "./options.js";
 
 const FIRST_RETRY_MS = 100;
 const MAX_RETRY_MS = 2000;
-
-/** Whether an error only means that the Clerk was closed. A lease or a lock then gives that as its cause. */
-function isClosed(error: unknown): boolean {
-  return codeOf(error) === "CLOSED" || (codeOf(error) !== "" && isClosed((error as Error).cause));
-}
-
-/** Returns the text of anything that a handler has thrown. */
-export function textOf(error: unknown): string {
-  const isPlain = typeof error === "object" && !types.isNativeError(error) && !(error instanceof Error);
-  try {
-    return isPlain ? inspect(error, { breakLength: Infinity }) : String(error);
-  } catch {
-    return "an error that cannot be converted to text";
-  }
-}
+/** A whole backlog may die at once, so a worker warns of dead letters at most this often. */
+const DEATH_WARNING_MS = 60_000;
 
 export class Reporter {
   readonly #name: string;
   readonly #runtime: Runtime;
-  readonly #onError: WorkSettings["onError"];
+  readonly #settings: WorkSettings;
   /** The kinds of error that have had their warning. */
   readonly #warned = new Set<string>();
+  #deathWarnedAt = -Infinity;
 
-  constructor(name: string, runtime: Runtime, onError: WorkSettings["onError"]) {
+  constructor(name: string, runtime: Runtime, settings: WorkSettings) {
     this.#name = name;
     this.#runtime = runtime;
-    this.#onError = onError;
+    this.#settings = settings;
   }
 
   /** `task` is given for an error of the handler. */
   report(error: unknown, task?: TaskState): void {
-    if (!this.#onError) {
-      const what = task === undefined ? `an error ${codeOf(error)}`.trim() : "a failed task";
-      return this.#warnOnce(`${what}; pass onError to work to see them all`, error);
-    }
-    void this.#notify(error, task && { id: idOf(task), attempt: task.attempt });
+    this.#reportAs(task === undefined ? `an error ${codeOf(error)}`.trim() : "a failed task", error, task);
   }
 
-  readonly reportUnlessClosed = (error: unknown): void => (isClosed(error) ? undefined : this.report(error));
+  reportInterruption(error: unknown, task: TaskState): void {
+    this.#reportAs("a task that keeps being interrupted", error, task);
+  }
 
-  async #notify(error: unknown, task: { id: string; attempt: number } | undefined): Promise<void> {
+  /** A call that is aborted because the worker closes has not failed either. */
+  readonly reportUnlessClosed = (error: unknown): void => {
+    if (!isClosed(error) && codeOf(error) !== "ABORTED") this.report(error);
+  };
+
+  reportDeath(letter: DeadLetter<never>): void {
+    const { onDead } = this.#settings;
+    if (onDead) return void this.#notify("onDead", () => onDead(letter));
+
+    const nowMs = this.#runtime.clock.now();
+    if (nowMs - this.#deathWarnedAt < DEATH_WARNING_MS) return;
+    this.#deathWarnedAt = nowMs;
+    this.#warn(
+      `has made the task ${visibleJson(letter.id)} a dead letter; pass onDead to work to see them all: ${letter.error}`,
+    );
+  }
+
+  #reportAs(kind: string, error: unknown, task: TaskState | undefined): void {
+    const { onError } = this.#settings;
+    if (onError)
+      return void this.#notify("onError", () => onError(error, task && { id: idOf(task), attempt: task.attempt }));
+    const which = task === undefined ? "" : `Task ${visibleJson(idOf(task))}: `;
+    this.#warnOnce(kind, `${kind}; pass onError to work to see them all. ${which}${textOf(error)}`);
+  }
+
+  async #notify(name: string, callback: () => unknown): Promise<void> {
     try {
-      await this.#onError?.(error, task);
+      await callback();
     } catch (thrown) {
-      this.#warnOnce("an error in its onError", thrown);
+      this.#warnOnce(name, `an error in its ${name}: ${textOf(thrown)}`);
     }
   }
 
-  #warnOnce(kind: string, error: unknown): void {
+  #warnOnce(kind: string, what: string): void {
     if (this.#warned.has(kind)) return;
     this.#warned.add(kind);
-    this.#runtime.warn?.(`a worker of the queue ${visibleJson(this.#name)} has met ${kind}: ${textOf(error)}`);
+    this.#warn(`has met ${what}`);
+  }
+
+  #warn(what: string): void {
+    this.#runtime.warn?.(`a worker of the queue ${visibleJson(this.#name)} ${visibleLine(what)}`);
   }
 
   /**

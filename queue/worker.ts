@@ -1,5 +1,7 @@
 // The result of `Queue.work`. It works one shift (shift.ts) after another, until it is closed.
 
+import { AsyncResource } from "node:async_hooks";
+
 import { bindMethods, LeaseEndedError } from "../kvraft/internal.js";
 import { closeOptionsOf, Internal, withDeadline, type CallOptions } from "../runtime/index.js";
 import { untilAborted, type QueueContext, type WorkerContext } from "./context.js";
@@ -8,6 +10,13 @@ import type { WorkSettings } from "./options.js";
 import { Reporter } from "./reporter.js";
 import { Shift } from "./shift.js";
 
+/**
+ * Each call gets a resource of its own, because before Node 24 `enterWith` would change a shared one for later calls.
+ */
+function inContextOfCaller(handler: WorkSettings["handler"]): WorkSettings["handler"] {
+  return AsyncResource.bind((task) => new AsyncResource("kvraft.task").runInAsyncScope(handler, undefined, task));
+}
+
 export class QueueWorker implements Worker {
   readonly #context: WorkerContext;
   readonly #closing = new AbortController();
@@ -15,9 +24,10 @@ export class QueueWorker implements Worker {
   readonly #ended: Promise<void>;
 
   constructor(context: QueueContext, settings: WorkSettings) {
-    const reporter = new Reporter(context.name, context.runtime, settings.onError);
+    const reporter = new Reporter(context.name, context.runtime, settings);
     const slots = { busy: 0, onFree: () => {} };
-    this.#context = { ...context, settings, reporter, slots, closing: this.#closing.signal };
+    const callHandler = inContextOfCaller(settings.handler);
+    this.#context = { ...context, settings, callHandler, reporter, slots, closing: this.#closing.signal };
     bindMethods(this, ["close", Symbol.asyncDispose]);
     this.#ended = this.#work();
   }
@@ -39,7 +49,8 @@ export class QueueWorker implements Worker {
   async #workOneShift(): Promise<void> {
     const { kv, name, settings, closing } = this.#context;
     const [folder] = name.split("/") as [string];
-    const lease = await kv.lease({ ttlMs: settings.ttlMs, folder, ...untilAborted(closing) });
+    const options = { ttlMs: settings.ttlMs, folder, [Internal.isOfWorker]: true, ...untilAborted(closing) };
+    const lease = await kv.lease(options);
     this.#shift = new Shift(this.#context, lease);
     await this.#shift.run();
   }
@@ -51,7 +62,9 @@ export class QueueWorker implements Worker {
     try {
       await withDeadline(runtime.clock, "close", closeOptionsOf(argument), this.#ended);
     } catch (error) {
-      this.#shift?.end(new LeaseEndedError("work"));
+      this.#shift?.end(
+        new LeaseEndedError("work", undefined, "of a worker has ended, because its close has stopped waiting"),
+      );
       throw error;
     } finally {
       runtime[Internal.processRef]?.unref();

@@ -98,6 +98,7 @@ export type ErrorCode =
   | "STORAGE_FAILED"
   | "STORE_FULL"
   | "SUPERSEDED"
+  | "TASK_FAILED"
   | "TIMEOUT"
   | "TOO_MANY_MEMBERS"
   | "TOO_MANY_WATCHES"

@@ -38,3 +38,17 @@ export function newLocalLeaseId(runtime: Runtime): number {
 export function isLocalLeaseId(id: number | bigint): boolean {
   return typeof id === "number" && id > MAX_ORDINARY_ID;
 }
+
+/** The id of a worker's lease leaves this remainder. It has 42 random bits, and nothing else marks such a lease. */
+const WORKER_MODULUS = 1024;
+const WORKER_REMAINDER = 1;
+
+/** Changes a new id so that it shows whether its lease is that of a queue's worker. */
+export function markLeaseId(id: number, isOfWorker: boolean): number {
+  if (isOfWorker) return id - (id % WORKER_MODULUS) + WORKER_REMAINDER;
+  return isWorkerLeaseId(id) ? id + 1 : id;
+}
+
+export function isWorkerLeaseId(id: number): boolean {
+  return id % WORKER_MODULUS === WORKER_REMAINDER;
+}

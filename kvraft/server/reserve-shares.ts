@@ -4,14 +4,11 @@
 // then fails to put, and any number of callers may wait for a lock. So each kind leaves a part of the reserve to the
 // next.
 
-import { addsData, stepsIn } from "../command-table.js";
-import { isInQueue, isQueueKey, JOBS, OpAt, OpKind, PutForAt, TransactionAt } from "../commands.js";
-import { leaseOfPut, QUEUE_TASKS, QUEUE_WORKERS, ttlOfPut, type TransactionOp, type WriteOp } from "../commands.js";
+import { addsData } from "../command-table.js";
+import { isInQueue, isQueueKey, JOBS, OpAt, OpKind, PutForAt, type TransactionOp, type WriteOp } from "../commands.js";
 import { branchesOf, StepKind, type EtcdStep } from "../etcd-commands.js";
-import type { TransactionWrite } from "../store/transactions.js";
-
-/** The fraction of the reserve that a command may fill. */
-export const ReserveShare = { ordinary: 0, finish: 1 / 4, lease: 1 / 2, lock: 3 / 4, job: 1 } as const;
+import { sharesOfSteps, steersWorkers } from "./queue-shares.js";
+import { ReserveShare } from "./reserve-share.js";
 
 /** A job's own keys, unlike those of its wait queue, have a dot after the job's name. */
 const JOB_KEY = /\/\.(last|schedule|poll|outage|clock\.[^/]*)$/;
@@ -22,11 +19,8 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
     case OpKind.grant:
     case OpKind.etcdGrant:
       return ReserveShare.lease;
-    case OpKind.put: {
-      const key = op[OpAt.key];
-      const isOnSharedLease = Boolean(leaseOfPut(op)) && ttlOfPut(op) === undefined;
-      return isOnSharedLease && isInPart(key, QUEUE_WORKERS) ? ReserveShare.lease : shareOfKey(key);
-    }
+    case OpKind.put:
+      return steersWorkers(op) ? ReserveShare.lease : shareOfKey(op[OpAt.key]);
     case OpKind.putFor: {
       const key = op[PutForAt.key];
       const queue = op[PutForAt.queue];
@@ -34,7 +28,7 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
       return key.startsWith(JOBS) ? ReserveShare.job : ReserveShare.lock;
     }
     case OpKind.transaction:
-      return shareOfTransaction(op);
+      return lowest(sharesOfSteps(op, reserveShareOf));
     case OpKind.etcdTxn: {
       const [, success, failure] = branchesOf(op);
       return lowest([...success, ...failure].map(shareOfEtcdStep));
@@ -42,28 +36,6 @@ export function reserveShareOf(op: WriteOp | TransactionOp): number | undefined 
     default:
       return addsData(op) ? ReserveShare.ordinary : undefined;
   }
-}
-
-/**
- * A work queue's own transactions have a condition on a worker's key, and write only other keys of that queue. They
- * need little room, for a short time. One that first deletes a task is a `finish`, which has a program's writes too.
- */
-function shareOfTransaction(op: TransactionWrite): number | undefined {
-  const steps = stepsIn(op);
-  const share = lowest(steps.map(reserveShareOf));
-  if (share === undefined) return undefined;
-
-  const [worker = ""] = op[TransactionAt.conditions].find(([key]) => isInPart(key, QUEUE_WORKERS)) ?? [];
-  const queuePrefix = worker.slice(0, worker.indexOf("/.") + 2);
-  const isOwn = ([, key]: TransactionOp): boolean => key !== worker && key.startsWith(queuePrefix);
-  if (worker !== "" && steps.every(isOwn)) return ReserveShare.job;
-  const [kind, key] = steps[0] as TransactionOp;
-  return kind === OpKind.delete && isInPart(key, QUEUE_TASKS) ? ReserveShare.finish : share;
-}
-
-/** No part of a queue's name begins with a dot, so a task's id cannot pass for a part. */
-function isInPart(key: string, part: string): boolean {
-  return key.startsWith(part, key.indexOf("/."));
 }
 
 function shareOfKey(key: string): number {

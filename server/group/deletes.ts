@@ -1,4 +1,4 @@
-import { addsData, reserveShareOf, ReserveShare, type WriteOp } from "../../kvraft/internal.js";
+import { addsData, reserveShareOf, ReserveShare, steersWorkers, type WriteOp } from "../../kvraft/internal.js";
 import { MAP_SHARD, ShardKind, type NodeShardServer, type ShardCommand } from "../../shards/internal.js";
 import { sizeOf } from "../../storage/index.js";
 
@@ -9,7 +9,7 @@ type Shards = Pick<NodeShardServer["group"], "serving">;
 
 /**
  * Whether a command of a key/value group is accepted on a full disk. These are the commands that add no data, and the
- * small ones that move shards away, take a lock or run a job.
+ * small ones that move shards away, take a lock, or run a job or a queue.
  */
 export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boolean {
   if (command[0] === ShardKind.install) return false;
@@ -20,7 +20,12 @@ export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boo
   return shard === MAP_SHARD || shards.serving(shard, epoch) === undefined || needsNoRoom(inner);
 }
 
-/** Leases are left out, because a program may grant one for each key that it then fails to put. */
+/**
+ * Other leases than those of workers are left out, because a program may grant one for each key that it then fails to
+ * put.
+ */
 function needsNoRoom(op: WriteOp): boolean {
-  return !addsData(op) || ((reserveShareOf(op) ?? 0) >= ReserveShare.lock && sizeOf(op) <= MAX_LOCK_BYTES);
+  if (!addsData(op)) return true;
+  const isNeeded = (reserveShareOf(op) ?? 0) >= ReserveShare.lock || steersWorkers(op);
+  return isNeeded && sizeOf(op) <= MAX_LOCK_BYTES;
 }

@@ -3,8 +3,9 @@
 import { expect, test } from "vitest";
 
 import { openQueue } from "../../queue/index.js";
+import { realRuntime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
-import { EMPTY, NAME, queueStory, range } from "./story.js";
+import { dataOf, EMPTY, NAME, queueStory, range } from "./story.js";
 
 test("a task exists exactly if its transaction commits, also after a conflict", () =>
   queueStory(async ({ cluster, kv, queue }) => {
@@ -25,15 +26,24 @@ test("a task exists exactly if its transaction commits, also after a conflict", 
     expect([runs, await queue.counts()]).toEqual([2, { ...EMPTY, ready: 2 }]);
   }));
 
-test("an id is added once, however the calls race, and is known for a day after it is due", () =>
+test("an id is added once, however the calls race", () =>
   queueStory(async ({ cluster, kv, queue }) => {
     const adds = range(3).map(() => openQueue(cluster.clerk(), NAME).add(1, { id: "a/b", delayMs: 5000 }));
     expect((await Promise.all(adds)).toSorted()).toEqual([false, false, true]);
     const inOne = await kv.transaction((tx) => Promise.all(["b", "b", "a/b"].map((id) => queue.add(1, { tx, id }))));
     expect(inOne).toEqual([true, false, false]);
     expect(await queue.counts()).toEqual({ ...EMPTY, ready: 1, delayed: 1 });
-    expect((await kv.entry(`${NAME}/.ids/a/b`)).ttlMs).toBe(86_405_000);
   }));
+
+test("one Clerk's tasks keep their order through several handles, also if its clock steps back", async () => {
+  let nowMs = 1_800_000_000_000;
+  await using kv = await openStore({ runtime: { ...realRuntime(), timeOfDay: () => nowMs } });
+  for (const n of range(20)) {
+    if (n === 10) nowMs -= 500;
+    await openQueue(kv, NAME).add(n);
+  }
+  expect(await dataOf(openQueue(kv, NAME))).toEqual(range(20));
+});
 
 test("a queue does not see the tasks of one whose name begins with its own", () =>
   queueStory(async ({ kv, queue }) => {
@@ -59,6 +69,7 @@ test.each([
   ["a BigInt", 1n, {}, "cannot convert"],
   ["9 MiB", "x".repeat(9 << 20), {}, "8 MiB"],
   ["BullMQ's delay", 1, { delay: 5 }, "delayMs"],
+  ["BullMQ's id", 1, { jobId: "7" }, "use id"],
   ["a negative delay", 1, { delayMs: -1 }, "delayMs must be"],
   ["a delay of NaN", 1, { delayMs: NaN }, "delayMs must be"],
   ["a delay as text", 1, { delayMs: "5" }, "delayMs must be"],
@@ -89,6 +100,8 @@ test.each([
   { backoffMs: { type: "exponential" } },
   { ttlMs: 5 },
   { onError: "log" },
+  { onDead: "log" },
+  { taskTimeoutMs: 0 },
   { retries: 3 },
 ])("work refuses %j at once", async (options) => {
   await using kv = await openStore();

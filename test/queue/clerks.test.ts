@@ -8,7 +8,7 @@ import { expect } from "vitest";
 import { incrementOnCommit } from "../../kvraft/index.js";
 import { openQueue } from "../../queue/index.js";
 import { onEveryClerk } from "../kvraft/contract/clerks.js";
-import { ascending, deadLettersOf, EMPTY, NAME, range, untilDrained } from "./story.js";
+import { ascending, deadLettersOf, EMPTY, NAME, QUIET, range, untilDrained } from "./story.js";
 
 onEveryClerk("tasks are added, retried, finished once, buried and revived", async ({ kv, another, clock }) => {
   const queue = openQueue<number>(kv, NAME);
@@ -23,7 +23,13 @@ onEveryClerk("tasks are added, retried, finished once, buried and revived", asyn
     if ((data === 1 && attempt === 1) || (data === 2 && isBroken)) throw new Error(`no ${data}`);
     return finish((tx) => incrementOnCommit(tx, `t/done/${data}`));
   };
-  const options = { concurrency: 4, attempts: 2, backoffMs: 5, onError: (error) => errors.push(error.message) };
+  const options = {
+    concurrency: 4,
+    attempts: 2,
+    backoffMs: 5,
+    ...QUIET,
+    onError: (error) => errors.push(error.message),
+  };
   const clerks = [kv, (await another?.()) ?? kv];
   const workers = clerks.map((clerk) => openQueue<number>(clerk, NAME).work(handler, options));
   await untilDrained(queue, clock);

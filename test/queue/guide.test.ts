@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-import { openQueue } from "../../queue/index.js";
+import { openQueue, TaskError } from "../../queue/index.js";
 import { EMPTY, queueStory, range } from "./story.js";
 
 const page = readFileSync(new URL("../../docs/use/queue.md", import.meta.url), "utf8");
@@ -20,10 +20,16 @@ test("the guide's steps are one program", () =>
     const lines = [];
     const code = blocksIn(page.slice(0, page.indexOf("## Recipes"))).join("await sleep(1000);\n");
     const console = { log: (line) => lines.push(line) };
-    await run(code, { openQueue, openStore: () => cluster.clerk(), console, sleep });
+    const fetch = async () => ({ ok: false, status: 404 });
+    let shutDown;
+    const process = { once: (_, listener) => (shutDown = listener) };
+    await run(code, { openQueue, TaskError, openStore: () => cluster.clerk(), console, sleep, fetch, process });
+    await shutDown();
+    expect(await openQueue(kv, "acme/mail").counts()).toEqual(EMPTY);
     expect(lines).toEqual([
       expect.stringMatching(/^attempt 1 of task \w+: sending to ada@example.com$/),
       "attempt 1 of task welcome-7: sending to eve@example.com",
+      "gave up on order-7: TaskError: HTTP 404",
       { ...EMPTY, delayed: 1 },
     ]);
     expect(await kv.get("acme/balances/7")).toBe("500");
@@ -32,7 +38,7 @@ test("the guide's steps are one program", () =>
 /**
  * Runs a recipe with a `send` that takes 20 ms, adds tasks to a queue, and returns the times at which each was sent.
  */
-async function follow(recipe: string, name: string, tasks: object[], forMs = 20_000) {
+async function follow(recipe: string, name: string, tasks: object[], forMs = 25_000) {
   const sent = [];
   await queueStory(async ({ cluster, kv, sleep }) => {
     sent.length = 0;
@@ -41,7 +47,7 @@ async function follow(recipe: string, name: string, tasks: object[], forMs = 20_
     const clerk = cluster.clerk();
     const mail = openQueue(clerk, "acme/mail");
     if (!code.includes("send")) mail.work(send);
-    await run(forMs === 20_000 ? code : code.replace("86_400_000", "10_000"), {
+    await run(forMs === 25_000 ? code : code.replace("86_400_000", "10_000"), {
       openQueue,
       kv: clerk,
       mail,
@@ -64,13 +70,11 @@ test("priorities: the urgent queue runs many tasks at a time", async () => {
   expect(sent.at(-1).atMs - sent[0].atMs).toBeLessThan(100);
 });
 
-test("groups: one customer's tasks do not overlap", async () => {
-  const sent = await follow(
-    "Groups",
-    "acme/mail",
-    range(8).map(() => ({ to: "ada" })),
-  );
-  expect(sent.slice(1).filter(({ atMs }, i) => atMs - sent[i].atMs >= 20)).toHaveLength(7);
+test("groups: one customer's tasks do not overlap, and hold up no other customer", async () => {
+  const sent = await follow("Groups", "acme/mail", [...range(20).map(() => ({ to: "ada" })), { to: "bob" }]);
+  const ada = sent.filter(({ to }) => to === "ada");
+  expect(ada.slice(1).filter(({ atMs }, i) => atMs - ada[i].atMs >= 20)).toHaveLength(19);
+  expect(sent.findIndex(({ to }) => to === "bob")).toBeLessThan(4);
 });
 
 test("rate limits: each task is sent, and ten in a second", async () => {

@@ -3,12 +3,12 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { openQueue } from "../../queue/index.js";
 import { openStore } from "../../server/index.js";
 import { until } from "../harness/waiting.js";
-import { ascending, deadLettersOf, EMPTY, NAME, QUIET, range, untilDrained } from "./story.js";
+import { ascending, deadLettersOf, EMPTY, NAME, QUIET, range, tasksOf, untilDrained } from "./story.js";
 
 /** Adds tasks until the store refuses one, and returns their number. */
 async function fill(queue, options = (_n: number) => ({})): Promise<number> {
@@ -64,6 +64,65 @@ test("a finish that grows a full store leaves room for locks, and waits for room
   await until(60_000, "tasks are refused", () => codes.length > 50);
   await kv.withLock("cleanup", () => {});
   expect([new Set(codes), (await queue.counts()).dead]).toEqual([new Set(["STORE_FULL"]), 0]);
+});
+
+describe.each(FULL)("in a store that is full at %j", (limit) => {
+  const fail = () => Promise.reject(new Error(`502 Bad Gateway: ${"<p>try again later</p>".repeat(40)}`));
+
+  test.each([
+    ["dead letters", { attempts: 1 }, "dead"],
+    ["retries", { backoffMs: 3_600_000 }, "delayed"],
+  ])("%s leave room for locks, jobs and new workers", async (_, options, state) => {
+    await using kv = await openStore(limit);
+    const queue = openQueue(kv, NAME);
+    const count = await fill(queue, (n) => (n % 2 === 0 ? { id: String(n) } : {}));
+    await using _worker = queue.work(fail, { concurrency: 16, ...QUIET, ...options });
+    await until(60_000, "all tasks have failed", async () => (await queue.counts())[state] === count);
+
+    await kv.withLock("cleanup", () => {});
+    await new Promise((resolve, onError) => kv.every("sweep", 10, resolve, { onError }));
+    await using _second = queue.work(fail);
+    await until(60_000, "the new worker registers", async () => (await queue.status()).workers.length === 2);
+
+    await queue.pause();
+    const [first, second] = await tasksOf(queue);
+    expect(first.error).toContain("502");
+    if (state === "dead") expect(await queue.retry((await tasksOf(queue)).at(-1).key)).toBe(true);
+    expect(await queue.remove(second.id)).toBe(true);
+    expect(await queue.clear({ state })).toBe(count - (state === "dead" ? 2 : 1));
+    await queue.resume();
+  });
+});
+
+test("a move keeps the length of a task's key and of its id's record", async () => {
+  await using kv = await openStore();
+  const queue = openQueue(kv, NAME);
+  await queue.add(1, { id: "a" });
+  const sizes = new Set<number>();
+  const measure = async () => {
+    const entries = (await kv.list(`${NAME}/.`)).entries.filter(({ key }) => /\.(tasks|ids)\//.test(key));
+    sizes.add(entries.reduce((sum, { key, value }) => sum + key.length + value.length, 0));
+    throw new Error("no");
+  };
+  await using _worker = queue.work(measure, { attempts: 120, backoffMs: 0, ...QUIET });
+  await until(60_000, "the task is dead", async () => (await queue.counts()).dead === 1);
+  expect(sizes.size).toBe(1);
+});
+
+test("tasks of 0.14.0, whose keys would grow, still reach their last attempts in a full store", async () => {
+  await using kv = await openStore({ maxStateBytes: 100_000 });
+  const queue = openQueue(kv, NAME);
+  const putOld = (n: number) => kv.put(`${NAME}/.tasks/ready/00000000000001-${n}/0.1.0.0.0/`, "1");
+  const count = await fill({ add: ({ n }) => putOld(n) });
+  // These take the part of the reserve that longer keys may use.
+  await Promise.all(range(140).map(() => kv.lease()));
+  await using _worker = queue.work(() => Promise.reject(new Error("no")), {
+    concurrency: 16,
+    attempts: 2,
+    backoffMs: 3_600_000,
+    ...QUIET,
+  });
+  await until(60_000, "all tasks are dead", async () => (await queue.counts()).dead === count);
 });
 
 test("an id or a key that looks like a worker's gets no part of the reserve", async () => {

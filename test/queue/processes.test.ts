@@ -18,7 +18,7 @@ const WAIT_MS = 120_000;
 const startWorker = (dataDir: string, handler: string, options: object) =>
   sharer(
     dataDir,
-    `openQueue(kv, "${NAME}").work(${handler}, { onError() {}, ...${JSON.stringify(options)} }); stay()`,
+    `openQueue(kv, "${NAME}").work(${handler}, { onError() {}, onDead() {}, ...${JSON.stringify(options)} }); stay()`,
     {
       before: `import { openQueue } from "${new URL("queue.js", BUILT_SERVER)}";
       import { incrementOnCommit } from "${BUILT_SERVER}"`,
@@ -54,11 +54,15 @@ test("a task that kills its process becomes the only dead letter", async () => {
   const dataDir = scratch();
   const kv = await share(dataDir);
   const queue = openQueue(kv, NAME);
-  for (const data of [0, 1, "killer", 2, 3]) await queue.add(data);
+  // Nine crashes lie behind it, which would take half an hour.
+  await kv.put(`${NAME}/.tasks/ready/00000000000001-a/9.10.0.9.0/`, '"killer"');
+  for (const n of range(4)) await queue.add(n);
 
   const handler = `(task) => task.data === "killer" ? process.kill(process.pid, "SIGKILL") : (${COUNT})(task)`;
   const start = () => startWorker(dataDir, handler, { concurrency: 8, attempts: 1, ttlMs: 2000 });
-  for (const _ of range(4)) await (await start()).ended;
+  await (
+    await start()
+  ).ended;
   await start();
   await untilDrained(queue, { sleep });
 
@@ -90,8 +94,9 @@ async function runAlone(code: string): Promise<[number, string]> {
 }
 
 test("on a shared store, a worker that has lost its lease keeps its process alive, and a closed one does not", async () => {
-  const code = `const worker = queue.work(({ attempt }) => {
-      if (attempt === 1) return Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+  const code = `const worker = queue.work(({ attempt, signal }) => {
+      if (attempt === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+      signal.throwIfAborted();
       worker.close().then(() => console.log("done"));
     }, { ttlMs: 2000, onError() {} })`;
   expect(await runAlone(code)).toEqual([0, "done"]);

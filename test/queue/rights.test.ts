@@ -11,7 +11,7 @@ import { TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { until } from "../harness/waiting.js";
 import { Authority } from "../transport/certificates.js";
-import { deadLettersOf, EMPTY, NAME, untilDrained } from "./story.js";
+import { deadLettersOf, EMPTY, NAME, QUIET, tasksOf, untilDrained } from "./story.js";
 
 test("a worker reports the right that it lacks, and works once it has it", async () => {
   const authority = new Authority("ca");
@@ -33,13 +33,21 @@ test("a worker reports the right that it lacks, and works once it has it", async
   await queue.add("bad");
   const errors = [];
   const handler = ({ data, finish }) => (data === "good" ? finish(() => {}) : Promise.reject(new Error("no")));
-  const worker = queue.work(handler, { attempts: 2, backoffMs: 0, onError: (error) => errors.push(error) });
+  const worker = queue.work(handler, { attempts: 2, backoffMs: 0, ...QUIET, onError: (error) => errors.push(error) });
   await until(60_000, "an error", () => errors.length > 0);
   expect(errors[0]).toMatchObject({ code: "NOT_PERMITTED", message: expect.stringContaining(`locks/${NAME}/`) });
 
   await grant(`${NAME}/`, `locks/${NAME}/`);
   await untilDrained(queue, { sleep });
   await worker.close();
+  await grant(`${NAME}/`);
   expect(await queue.retry((await deadLettersOf(queue))[0].key)).toBe(true);
   expect(await queue.counts()).toEqual({ ...EMPTY, ready: 1 });
+
+  await queue.pause();
+  expect(await queue.status()).toMatchObject({ paused: true });
+  await queue.resume();
+  expect(await queue.remove((await tasksOf(queue))[0].id)).toBe(true);
+  await queue.add("more", { id: "b" });
+  expect(await queue.clear({ state: "ready" })).toBe(1);
 });

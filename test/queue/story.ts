@@ -1,10 +1,10 @@
-import { openQueue, type Queue } from "../../queue/index.js";
+import { openQueue, type Queue, type TaskStateName } from "../../queue/index.js";
 import type { SimulatedCluster } from "../../testing/index.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 
 export const NAME = "t/mail";
 export const EMPTY = { ready: 0, delayed: 0, running: 0, dead: 0 };
-export const QUIET = { onError() {} };
+export const QUIET = { onError() {}, onDead() {} };
 
 export const forever = (): Promise<never> => new Promise(() => {});
 export const range = (length: number): number[] => Array.from({ length }, (_, i) => i);
@@ -15,6 +15,18 @@ export async function deadLettersOf(queue: Queue<unknown>) {
   for await (const letter of queue.deadLetters()) letters.push(letter);
   return letters;
 }
+
+export async function tasksOf(queue: Queue<unknown>, state?: TaskStateName) {
+  const tasks = [];
+  for await (const task of queue.tasks({ state })) tasks.push(task);
+  return tasks;
+}
+
+export const dataOf = async (queue: Queue<unknown>, state?: TaskStateName) =>
+  (await tasksOf(queue, state)).map(({ data }) => data);
+
+export const untilAborted = (signal: AbortSignal) =>
+  signal.aborted || new Promise((resolve) => signal.addEventListener("abort", resolve));
 
 /** Waits until the queue has nothing left to run. */
 export async function untilDrained(queue: Queue<unknown>, clock: { sleep(ms: number): Promise<unknown> }, pollMs = 20) {

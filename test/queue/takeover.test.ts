@@ -1,11 +1,23 @@
 // @module-tag slow
 // Workers that die, pause or are cut off, and tasks that kill them.
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { withDefaultTimeout } from "../../kvraft/internal.js";
 import { openQueue } from "../../queue/index.js";
-import { ascending, deadLettersOf, EMPTY, forever, NAME, queueStory, QUIET, range } from "./story.js";
+import {
+  ascending,
+  dataOf,
+  deadLettersOf,
+  EMPTY,
+  forever,
+  NAME,
+  queueStory,
+  QUIET,
+  range,
+  tasksOf,
+  untilAborted,
+} from "./story.js";
 
 test("a dead worker's task is taken over after its TTL, ahead of the backlog", () =>
   queueStory(async ({ queue, spawn, sleep }) => {
@@ -82,7 +94,6 @@ test("a paused worker's signal has aborted when it resumes, and its finish fails
 test("a handler that returns because its signal has aborted does not end its task", () =>
   queueStory(async ({ cluster, queue, spawn, sleep }) => {
     const attempts = [];
-    const untilAborted = (signal) => new Promise((resolve) => signal.addEventListener("abort", resolve));
     const program = spawn(({ attempt, signal }) => (attempts.push(attempt), attempt > 1 || untilAborted(signal)));
     await queue.add(1);
     await sleep(1000);
@@ -144,179 +155,222 @@ test("a worker outlasts an outage that is longer than its Clerk's default timeou
     expect([ascending(done), codes, await queue.counts()]).toEqual([range(10), ["LEASE_ENDED"], EMPTY]);
   }));
 
-/** Runs one process with a worker for each queue, and restarts it whenever the task "killer" has crashed it. */
-async function runWithKillers({ cluster, sleep }, names: string[], options) {
-  const result = { kills: 0, done: [] };
-  const handler = async ({ data }) => {
-    await new Promise((resolve) => setTimeout(resolve, data === "killer" ? 100 : 500));
-    if (data !== "killer") return void result.done.push(data);
-    result.kills++;
-    program.crash();
-    await forever();
-  };
-  const program = cluster.spawn((clerk) => {
-    for (const name of names) openQueue(clerk, name).work(handler, { ttlMs: 2000, ...QUIET, ...options });
-  });
-  for (const _ of range(120)) {
-    await sleep(1000);
-    if (!program.isOn) program.start();
-  }
-  return result;
-}
+const HOURS = { limitMs: 4 * 3_600_000, servers: 1 };
 
-test.each([1, 5, Infinity])("a task that kills its process is buried alone, with %d attempts", (attempts) =>
-  queueStory(async (world) => {
-    const { queue } = world;
+/** Stores a task that has been lost in this many crashes. */
+const putLost = (kv, data: string, losses: number) =>
+  kv.put(`${NAME}/.tasks/ready/00000000000001-${data}/${losses}.${losses + 1}.0.${losses}.0/`, JSON.stringify(data));
+
+test.each([1, Infinity])("a task that kills its process is buried alone and reported, with %d attempts", (attempts) =>
+  queueStory(async ({ cluster, kv, queue, sleep }) => {
+    const other = openQueue(kv, "t/other");
     for (const data of [0, 1, "killer", 2, 3]) await queue.add(data);
-    const { kills, done } = await runWithKillers(world, [NAME], { concurrency: 8, attempts });
-    expect([kills, ascending(done)]).toEqual([4, range(4)]);
-    expect(await deadLettersOf(queue)).toMatchObject([{ data: "killer", error: expect.stringContaining("has died") }]);
+    await other.add(4);
+    const done = new Set<number>();
+    const letters = [];
+    let kills = 0;
+    const handler = async ({ data }) => {
+      await new Promise((resolve) => setTimeout(resolve, data === "killer" ? 100 : 500));
+      if (data !== "killer") return void done.add(data);
+      kills++;
+      program.crash();
+      await forever();
+    };
+    const options = { concurrency: 8, attempts, ttlMs: 5000, ...QUIET, onDead: (letter) => letters.push(letter) };
+    const program = cluster.spawn((clerk) =>
+      [NAME, "t/other"].forEach((name) => openQueue(clerk, name).work(handler, options)),
+    );
+    while (letters.length === 0) {
+      await sleep(2000);
+      if (!program.isOn) program.start();
+    }
+    expect([kills, ascending(done), await other.counts()]).toEqual([10, range(5), EMPTY]);
+    expect(letters).toMatchObject([{ data: "killer", error: expect.stringContaining("has died") }]);
+    expect(await deadLettersOf(queue)).toEqual(letters);
+  }, HOURS),
+);
+
+test.each([
+  [[8, 0], []],
+  [[9, 9], []],
+  [[9, 8], ["0"]],
+  [[9, 12], ["1"]],
+])("a crash of tasks with %j earlier ones buries %j", (losses, buried) =>
+  queueStory(async ({ kv, queue, spawn, sleep }) => {
+    for (const [n, count] of losses.entries()) await putLost(kv, String(n), count);
+    const program = spawn(forever, { concurrency: 2, ttlMs: 2000 });
+    await sleep(1000);
+    program.crash();
+    await queue.pause();
+    spawn(forever);
+    await sleep(6000);
+    expect(await dataOf(queue, "dead")).toEqual(buried);
   }),
 );
 
-test("several killers take no neighbour with them, also not from another queue of the process", () =>
-  queueStory(async (world) => {
-    const other = openQueue(world.kv, "t/other");
-    for (const data of [0, "killer", 1, 2, "killer", 3, "killer", 4]) await world.queue.add(data);
-    await other.add(5);
-    const { done } = await runWithKillers(world, [NAME, "t/other"], { concurrency: 3, attempts: 1 });
-    expect(ascending(new Set(done))).toEqual(range(6));
-    expect((await deadLettersOf(world.queue)).map(({ data }) => data)).toEqual(["killer", "killer", "killer"]);
-    expect(await other.counts()).toEqual(EMPTY);
-  }));
-
-test("a task that is only ever given to dead workers does not become a dead letter", () =>
+test("tasks that are lost again wait for random times, and hold up no other task", () =>
   queueStory(async ({ kv, queue, spawn, sleep }) => {
-    // This worker dispatches, and has no slot left.
-    spawn(forever);
-    await queue.add("long");
+    for (const n of range(12)) await putLost(kv, `lost${n}`, 3);
+    const program = spawn(forever, { concurrency: 12, ttlMs: 2000 });
     await sleep(1000);
-    await queue.add("unlucky");
-    for (const worker of range(7)) {
-      // Of a worker that has just died, only this key is left.
-      await kv.put(`${NAME}/.workers/${worker}`, "1", { ttlMs: 2000 });
-      await sleep(4000);
-    }
-
-    const attempts = [];
-    spawn(({ attempt }) => void attempts.push(attempt), { attempts: 1 });
-    await sleep(2000);
-    expect([attempts, await queue.counts()]).toEqual([[8], { ...EMPTY, running: 1 }]);
-  }));
-
-test("a suspect that waits for a handler which hangs holds the others up for ten seconds", () =>
-  queueStory(async ({ kv, queue, spawn, sleep }) => {
-    const runs = [];
-    spawn(({ data }) => (runs.push(data), data !== "hangs" || forever()), { concurrency: 4 });
-    await queue.add("hangs");
-    await sleep(1000);
-    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2.0/`, '"suspect"');
-    await queue.add("quick");
-    await sleep(9000);
-    expect(runs).toEqual(["hangs"]);
-    await sleep(2000);
-    expect(runs).toEqual(["hangs", "suspect", "quick"]);
-  }));
-
-test("a suspect that hangs holds the others up for ten seconds", () =>
-  queueStory(async ({ kv, queue, spawn, sleep }) => {
-    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2.0/`, '"suspect"');
-    await queue.add("quick");
-    const runs = [];
-    spawn(({ data }) => (runs.push(data), data === "quick" || forever()), { concurrency: 4 });
-    await sleep(9000);
-    expect(runs).toEqual(["suspect"]);
-    await sleep(2000);
-    expect(runs).toEqual(["suspect", "quick"]);
-  }));
-
-test("suspects that hang each get a turn, and are not blamed for the crashes after it", () =>
-  queueStory(async ({ kv, queue, spawn, sleep }) => {
-    // Each has been lost alone once already.
-    for (const n of range(2)) await kv.put(`${NAME}/.tasks/ready/00000000000001-${n}/0.3.0.2.1/`, String(n));
-    const runs = [];
-    const program = spawn(({ data }) => (runs.push(data), forever()), { concurrency: 4, ttlMs: 2000 });
-    await sleep(32_000);
-    expect(runs).toEqual([0, 1]);
     program.crash();
-    spawn(() => {});
-    await sleep(6000);
-    expect(await queue.counts()).toEqual(EMPTY);
+    await queue.add("new");
+    const starts = new Map<string, number>();
+    const startMs = Date.now();
+    spawn(({ data }) => void starts.set(data, (Date.now() - startMs) / 1000));
+    await sleep(130_000);
+    expect([starts.size, starts.get("new")]).toEqual([13, expect.toSatisfy((seconds) => seconds < 4)]);
+    expect(Math.max(...starts.values())).toBeGreaterThan(30);
   }));
 
-test("a task that takes a minute to kill its process is buried too", () =>
-  queueStory(async ({ queue, spawn, sleep }) => {
-    await queue.add("slow killer");
-    const kill = () => new Promise(() => setTimeout(() => program.crash(), 60_000));
-    const program = spawn(kill, { ttlMs: 2000 });
-    for (const _ of range(50)) {
-      await sleep(10_000);
-      if (!program.isOn) program.start();
+describe.each<[string, (world, program) => Promise<unknown>]>([
+  ["a close that times out", (_, program) => program.result.then(({ worker }) => worker.close({ timeoutMs: 0 }))],
+  ["a close of the Clerk", (_, program) => program.result.then(({ clerk }) => clerk.close())],
+  [
+    "an outage of the store",
+    async ({ cluster, sleep }) => {
+      for (const server of cluster.servers) cluster.machine(server).crash();
+      await sleep(15_000);
+      for (const server of cluster.servers) cluster.machine(server).start();
+    },
+  ],
+])("%s", (_, interrupt) => {
+  test("is no crash, but makes a task wait ever longer, and is reported", () =>
+    queueStory(async (world) => {
+      const { cluster, kv, queue, spawn, sleep } = world;
+      // One more crash would bury it.
+      await kv.put(`${NAME}/.tasks/ready/00000000000001-a/1.3.0.9.0/`, '"hangs"');
+      const reports = [];
+      const onError = (error, task) => task && reports.push(error.message);
+      for (const waitS of [10, 20, 40]) {
+        const program = cluster.spawn((clerk) => ({
+          clerk,
+          worker: openQueue(clerk, NAME).work(forever, { onError }),
+        }));
+        while ((await queue.counts()).running === 0) await sleep(1000);
+        await interrupt(world, program).catch(() => {});
+        const next = spawn(forever, { onError });
+        while ((await queue.counts()).delayed === 0) await sleep(200);
+        const [{ dueMs }] = await tasksOf(queue);
+        expect(Math.ceil((dueMs - Date.now()) / 5000) * 5).toBe(waitS);
+        for (const each of [program, next]) each.crash();
+        await sleep(11_000);
+      }
+      expect(reports).toEqual([3, 4, 5].map((times) => expect.stringContaining(`interrupted ${times} times`)));
+    }));
+});
+
+test("a task that hangs does not get the only slot after each restart", () =>
+  queueStory(async ({ queue, sleep }) => {
+    for (const data of ["hangs", ...range(5)]) await queue.add(data);
+    const done = [];
+    for (const _ of range(3)) {
+      const worker = queue.work(({ data }) => (data === "hangs" ? forever() : done.push(data)), QUIET);
+      await sleep(3000);
+      await worker.close({ timeoutMs: 100 }).catch(() => {});
     }
-    expect(await deadLettersOf(queue)).toMatchObject([{ data: "slow killer", attempt: 7 }]);
+    expect(done).toEqual(range(5));
   }));
 
-test("another queue's worker closes at once during a suspect's turn, and hands its task on", () =>
-  queueStory(async ({ cluster, kv, queue, sleep }) => {
-    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.9.0.8.0/`, '"suspect"');
-    queue.work(forever, QUIET);
+test.each([`${NAME}/`, `${NAME}/.workers/`])("workers register again after %s is deleted", (prefix) =>
+  queueStory(async ({ kv, queue, spawn, sleep }) => {
+    const done = new Set<number>();
+    const messages = [];
+    for (const _ of range(2)) spawn(({ data }) => done.add(data), { onError: ({ message }) => messages.push(message) });
     await sleep(1000);
-    const other = openQueue(kv, "t/other");
-    const runs = [];
-    const worker = other.work(() => runs.push("paused"));
-    await other.add(1);
-    await sleep(1000);
-    cluster.spawn((clerk) => void openQueue(clerk, "t/other").work(() => runs.push("idle")));
+    await kv.deleteRange(prefix);
+    for (const n of range(5)) await queue.add(n);
     await sleep(5000);
-    expect(runs).toEqual(["idle"]);
-    await worker.close({ timeoutMs: 1000 });
-  }));
+    expect([ascending(done), (await queue.status()).workers.length]).toEqual([range(5), 2]);
+    expect(messages).toEqual(range(2).map(() => expect.stringContaining("registers again by itself")));
+  }),
+);
 
-test("a suspect that loses its lease as its turn ends keeps its slot until it stops", () =>
-  queueStory(async ({ cluster, kv, spawn, sleep }) => {
-    await kv.put(`${NAME}/.tasks/ready/00000000000001-a/0.3.0.2.0/`, '"suspect"');
-    const attempts = [];
-    const program = spawn(({ attempt }) => (attempts.push(attempt), forever()));
-    await sleep(8000);
-    const heal = cluster.partition([program]);
-    await sleep(15_000);
-    heal();
-    await sleep(30_000);
-    expect(attempts).toEqual([3]);
-  }));
-
-/** Stores tasks that have lost their worker twice. */
-async function putSuspects(kv, count: number): Promise<void> {
-  for (const n of range(count)) await kv.put(`${NAME}/.tasks/ready/0000000000000${n}-a/0.3.0.2.0/`, String(n));
-}
-
-test("between two turns, another queue of the Clerk runs, and the next turn waits for the earlier suspect", () =>
-  queueStory(async ({ cluster, kv, sleep }) => {
-    await putSuspects(kv, 5);
+describe("a handler that outlasts its lease, sees no abort and returns", () => {
+  /** Freezes the worker of a task for longer than its lease, while another worker is there. */
+  async function runFrozen({ queue, spawn, sleep }, isOtherIdle: boolean) {
     const runs = [];
-    const record = ({ data }) => (runs.push(data), data === "urgent" || forever());
-    cluster.spawn((clerk) =>
-      [NAME, "t/urgent"].forEach((name) => openQueue(clerk, name).work(record, { concurrency: 8 })),
-    );
+    const frozen = spawn(({ attempt }) => new Promise((resolve) => setTimeout(resolve, 2000, runs.push(attempt))));
     await sleep(1000);
-    await openQueue(kv, "t/urgent").add("urgent");
-    await sleep(18_000);
-    expect(runs).toEqual([0, "urgent"]);
-    await sleep(4000);
-    expect(runs).toEqual([0, "urgent", 1]);
-  }));
+    frozen.pause();
+    if (!isOtherIdle) await queue.pause();
+    spawn(({ attempt }) => (runs.push(attempt), forever()));
+    await sleep(15_000);
+    frozen.resume();
+    await sleep(3000);
+    return [runs, await queue.counts()];
+  }
 
-test("a suspect does not start if its worker begins to close while it notes the turn", () =>
-  queueStory(async ({ kv, queue, sleep }) => {
-    await putSuspects(kv, 1);
-    const runs = [];
-    let closing;
-    const compare = (conditions, writes, ...rest) => {
-      if (writes[0][1].endsWith("/.alone")) closing = worker.close();
-      return kv.compare(conditions, writes, ...rest);
-    };
-    const worker = openQueue({ ...kv, compare }, NAME).work(({ data }) => runs.push(data));
-    await sleep(2000);
-    await closing;
-    expect([runs, await queue.counts()]).toEqual([[], { ...EMPTY, ready: 1 }]);
+  test.each([0, 6])("ends its task, also after a takeover and %i earlier losses", (losses) =>
+    queueStory(async (world) => {
+      await putLost(world.kv, "slow", losses);
+      expect(await runFrozen(world, false)).toEqual([[losses + 1], EMPTY]);
+    }),
+  );
+
+  test("leaves its task to a worker that has it by then", () =>
+    queueStory(async (world) => {
+      await world.queue.add(1);
+      expect(await runFrozen(world, true)).toEqual([[1, 2], { ...EMPTY, running: 1 }]);
+    }));
+
+  test("ends its task once the store is back", () =>
+    queueStory(async ({ cluster, queue, spawn, sleep }) => {
+      let runs = 0;
+      spawn(() => sleep(2000).then(() => runs++));
+      await queue.add(1);
+      await sleep(1000);
+      for (const server of cluster.servers) cluster.machine(server).crash();
+      await sleep(30_000);
+      for (const server of cluster.servers) cluster.machine(server).start();
+      await sleep(20_000);
+      expect([runs, await queue.counts()]).toEqual([1, EMPTY]);
+    }));
+});
+
+test.each([{}, { taskTimeoutMs: 1500 }])(
+  "finish waits out a pause of the store, with a default timeout and %j",
+  (options) =>
+    queueStory(
+      async ({ cluster, kv, queue, sleep }) => {
+        const handler = ({ finish }) => sleep(1000).then(() => finish((tx) => tx.put("t/receipt", "paid")));
+        cluster.spawn(
+          (clerk) => void openQueue(withDefaultTimeout(clerk, 2000), NAME).work(handler, { attempts: 1, ...options }),
+        );
+        await queue.add(1);
+        await sleep(500);
+        cluster.machine(0).pause();
+        await sleep(4000);
+        cluster.machine(0).resume();
+        await sleep(5000);
+        expect([await kv.get("t/receipt"), await queue.counts()]).toEqual(["paid", EMPTY]);
+      },
+      { servers: 1 },
+    ),
+);
+
+test("a worker reads the data of no more tasks at a time than it has slots, in a takeover and beside others' tasks", () =>
+  queueStory(async ({ cluster, queue, spawn, sleep }) => {
+    await Promise.all(range(36).map((n) => queue.add(n)));
+    const fleet = range(3).map(() => spawn(forever, { concurrency: 12, ttlMs: 2000 }));
+    await sleep(1000);
+    for (const program of fleet.slice(1)) program.crash();
+    await sleep(4000);
+    fleet[0].crash();
+
+    const done = new Set<number>();
+    const reads = { pending: 0, most: 0 };
+    cluster.spawn((clerk) => {
+      const list = async (prefix, options) => {
+        const page = await clerk.list(prefix, options);
+        if (!prefix.includes("/.tasks/") || options.keysOnly) return page;
+        reads.most = Math.max(reads.most, (reads.pending += page.entries.length));
+        await sleep(20);
+        reads.pending -= page.entries.length;
+        return page;
+      };
+      openQueue({ ...clerk, list }, NAME).work(({ data }) => sleep(300).then(() => done.add(data)), { concurrency: 2 });
+    });
+    await sleep(60_000);
+    expect([done.size, reads.most]).toEqual([36, expect.toSatisfy((most) => most <= 6)]);
   }));

@@ -1,12 +1,26 @@
 // What a worker does while no process dies.
 
+import { AsyncLocalStorage } from "node:async_hooks";
+
 import { describe, expect, test } from "vitest";
 
 import { incrementOnCommit } from "../../kvraft/index.js";
-import { openQueue } from "../../queue/index.js";
+import { openQueue, TaskError } from "../../queue/index.js";
+import { realRuntime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
 import { expectWarnings } from "../harness/warnings.js";
-import { ascending, deadLettersOf, EMPTY, forever, NAME, queueStory, QUIET, range, untilDrained } from "./story.js";
+import {
+  ascending,
+  deadLettersOf,
+  EMPTY,
+  forever,
+  NAME,
+  queueStory,
+  QUIET,
+  range,
+  tasksOf,
+  untilDrained,
+} from "./story.js";
 
 /** A worker prefetches only if a few round trips take less than 50 ms. */
 const FAST = { conditions: { delayMs: [0.1, 0.5] } };
@@ -160,6 +174,21 @@ describe("order and time", { tags: "slow" }, () => {
     }));
 });
 
+test("each handler begins in the async context of work", async () => {
+  await using kv = await openStore();
+  const queue = openQueue(kv, NAME);
+  const tenants = new AsyncLocalStorage<string>();
+  const seen = [];
+  const handler = ({ data }) => {
+    seen.push(tenants.getStore());
+    tenants.enterWith(`tenant ${data}`);
+  };
+  await using _worker = tenants.run("of work", () => queue.work(handler));
+  await tenants.run("of add", () => Promise.all(range(30).map((n) => queue.add(n))));
+  await expect.poll(() => seen).toEqual(range(30).map(() => "of work"));
+  tenants.disable();
+});
+
 describe("failures", { tags: "slow" }, () => {
   test("a task is retried with a doubling backoff under one id, and then becomes a dead letter", () =>
     queueStory(async ({ kv, queue, spawn, sleep }) => {
@@ -205,7 +234,7 @@ describe("failures", { tags: "slow" }, () => {
     }));
 
   test("a worker survives a backoffMs and an onError that fail, and warns once without onError", async () => {
-    expectWarnings("an error in its onError", "a failed task; pass onError");
+    expectWarnings("an error in its onError", "a failed task; pass onError", "a dead letter; pass onDead");
     await using kv = await openStore();
     const fail = () => {
       throw new Error("no");
@@ -216,6 +245,81 @@ describe("failures", { tags: "slow" }, () => {
       await queue.add(1);
       await expect.poll(() => queue.counts(), { timeout: 60_000 }).toEqual({ ...EMPTY, dead: 1 });
     }
+  });
+
+  test("an error keeps its causes, even behind a long message or in a cycle", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const refused = new AggregateError([new Error("ECONNREFUSED ::1"), new Error("ECONNREFUSED 127.0.0.1")]);
+      const cyclic = new Error("again");
+      cyclic.cause = cyclic;
+      const thrown = [
+        new TypeError("fetch failed", { cause: refused }),
+        new Error("x".repeat(5000), { cause: 502 }),
+        cyclic,
+      ];
+      spawn(({ data }) => Promise.reject(thrown[data]), { attempts: 1 });
+      for (const index of thrown.keys()) await queue.add(index);
+      await sleep(2000);
+      expect((await deadLettersOf(queue)).map(({ error }) => error)).toEqual([
+        "TypeError: fetch failed; caused by AggregateError; caused by Error: ECONNREFUSED ::1; caused by Error: ECONNREFUSED 127.0.0.1",
+        expect.stringMatching(/x; caused by 502$/),
+        "Error: again",
+      ]);
+    }));
+
+  test("a TaskError sets the next delay or gives up, and the handler gets the failures", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const retries = [30_000, NaN, -5, false];
+      const runs = [];
+      const letters = [];
+      const handler = ({ failures }) => {
+        runs.push(Date.now());
+        throw new TaskError("HTTP 429", { retry: retries[failures] });
+      };
+      spawn(handler, { attempts: Infinity, onDead: (letter) => letters.push(letter) });
+      await queue.add("hook");
+      await sleep(40_000);
+      expect(runs.slice(1).map((atMs, i) => Math.floor((atMs - runs[i]) / 1000))).toEqual([30, 2, 0]);
+      expect([letters, letters.length]).toEqual([await deadLettersOf(queue), 1]);
+      expect(() => new TaskError("no", { retry: "30s" })).toThrow("retry must be");
+    }));
+
+  test.each([
+    ["hangs", forever],
+    ["hangs in finish", ({ finish }) => finish(forever)],
+  ])("at its time limit, a handler that %s fails, aborts and frees its slot", (_, hang) =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      const tasks = [];
+      const handler = (task) => (tasks.push(task), task.data === "hangs" ? hang(task) : sleep(4900));
+      spawn(handler, { taskTimeoutMs: 5000, backoffMs: 60_000 });
+      for (const data of ["hangs", "just in time"]) await queue.add(data);
+      await sleep(13_000);
+      expect(tasks.map(({ signal }) => signal.reason?.code)).toEqual(["TIMEOUT", undefined]);
+      await expect(tasks[0].finish(() => {})).rejects.toMatchObject({ code: "TIMEOUT" });
+      expect(await tasksOf(queue)).toMatchObject([{ failures: 1, error: expect.stringContaining("taskTimeoutMs") }]);
+    }),
+  );
+
+  test("a generator is refused as a handler, and a task whose handler returns one is not dropped", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      async function* generate() {}
+      expect(() => queue.work(generate)).toThrow("is a generator");
+      spawn(() => generate(), { attempts: 1 });
+      await queue.add(1);
+      await sleep(1000);
+      expect(await deadLettersOf(queue)).toMatchObject([{ error: expect.stringContaining("is a generator") }]);
+    }));
+
+  test("each warning stays on its line, and many dead letters give one", async () => {
+    const warnings = [];
+    await using kv = await openStore({ runtime: { ...realRuntime(), warn: (message) => warnings.push(message) } });
+    const queue = openQueue(kv, NAME);
+    await using _worker = queue.work(() => Promise.reject(new Error("no\nINFO forged")), { attempts: 1 });
+    for (const id of ["a\nb", "c", "d"]) await queue.add(1, { id });
+    await expect.poll(() => queue.counts()).toEqual({ ...EMPTY, dead: 3 });
+    expect(warnings).toEqual(
+      ["failed task", "dead letter"].map((kind) => expect.stringMatching(`^.*${kind}.*forged$`)),
+    );
   });
 
   test("keys and values that no queue has written stop nothing", () =>
@@ -301,22 +405,6 @@ describe("close", { tags: "slow" }, () => {
       expect(tasks.map(({ attempt }) => attempt)).toEqual([1, 2]);
     }));
 
-  test.each([0, 1000])(
-    "however often it times out after %i ms, a long task stays out of the dead letters",
-    (timeoutMs) =>
-      queueStory(async ({ queue, sleep }) => {
-        const attempts = [];
-        await queue.add("long");
-        for (const _ of range(6)) {
-          const worker = queue.work(({ attempt }) => (attempts.push(attempt), forever()), QUIET);
-          await sleep(1000);
-          await worker.close({ timeoutMs }).catch(() => {});
-        }
-        await sleep(1000);
-        expect([attempts, await queue.counts()]).toEqual([[1, 2, 3, 4, 5, 6], { ...EMPTY, ready: 1 }]);
-      }),
-  );
-
   test("its timeout is no loss for the task, even if the note that says so is slow to arrive", () =>
     queueStory(async ({ kv, queue, spawn, sleep }) => {
       const compare = (conditions, writes, ...rest) =>
@@ -327,9 +415,9 @@ describe("close", { tags: "slow" }, () => {
       spawn(forever);
       await expect(worker.close({ timeoutMs: 0 })).rejects.toMatchObject({ code: "TIMEOUT" });
       await sleep(3000);
-      // The task has had one move and is in its second attempt, with no failure, loss or strike.
+      // The task has had one move and is in its second attempt, with no failure or loss.
       expect((await kv.list(`${NAME}/.tasks/`)).entries).toMatchObject([
-        { key: expect.stringContaining("/1.2.0.0.0/") },
+        { key: expect.stringContaining("01.2.0.0.0/") },
       ]);
     }));
 

@@ -10,7 +10,7 @@ import configuredDriver, { kvraftDriver } from "../../adapters/unstorage.js";
 import * as kv from "../../kvraft/index.js";
 import { Network, Server } from "../../labrpc/index.js";
 import * as paxos from "../../paxos/index.js";
-import { openQueue } from "../../queue/index.js";
+import { openQueue, TaskError } from "../../queue/index.js";
 import { makeRaft, Persister } from "../../raft/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
@@ -130,7 +130,11 @@ export const TABLE: Record<string, Row> = {
   ...methods("Proposer", (runtime) => new paxos.Proposer(ofProposer(runtime)), { runPaxos: ["v"], finish: [null] }),
 
   makeClerk: withRequired(onlyRuntime, (options, runtime) => kv.makeClerk(ends(runtime), options)),
-  ...Object.fromEntries(Object.entries(CALL_SAMPLES).map(([name, sample]) => [`Clerk.${name}`, ofClerk(name, sample)])),
+  ...Object.fromEntries(
+    Object.entries(CALL_SAMPLES)
+      .filter(([name]) => name !== "close")
+      .map(([name, sample]) => [`Clerk.${name}`, ofClerk(name, sample)]),
+  ),
   countKeys: async (runtime) => {
     const clerk = await store(runtime);
     return (options) => kv.countKeys(clerk, "k", options);
@@ -141,10 +145,21 @@ export const TABLE: Record<string, Row> = {
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
   "Transaction.putJSON": inTransaction((tx, options) => tx.putJSON("k", 1, options)),
-  ...methods("Queue", queue, { add: [1], counts: [], deadLetters: [], retry: ["key"], work: [nothing] }),
+  ...methods("Queue", queue, {
+    add: [1],
+    counts: [],
+    deadLetters: [],
+    status: [],
+    tasks: [],
+    remove: ["id"],
+    clear: [],
+    retry: ["key"],
+    pause: [],
+    resume: [],
+    work: [nothing],
+  }),
+  "new TaskError": () => (options) => new TaskError("no", options),
   ...methods("Task", task, { finish: [nothing] }),
-  ...methods("Worker", async (runtime) => (await queue(runtime)).work(nothing), { close: [] }),
-  ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
   startKVServer: withRequired(ofServer, (options) => kv.startKVServer(options)),
 
   startShardServer: withRequired(ofServer, shards.startShardServer),
@@ -171,7 +186,6 @@ export const TABLE: Record<string, Row> = {
   ...methods("Client", (runtime) => new service.Client(ofClient(runtime)), {
     submit: [1],
     query: [1],
-    close: [],
   }),
 
   "labs.makeRaft": withRequired(ofLog, labs.makeRaft),
@@ -214,7 +228,6 @@ export const TABLE: Record<string, Row> = {
   ...methods("KvNode", (runtime) => server.startNode(ofNode(runtime)), {
     reload: [],
     transferLeadership: ["kv", 1],
-    close: [],
   }),
   ...methods(
     "GroupClient",
@@ -256,7 +269,6 @@ export const TABLE: Record<string, Row> = {
   connectTo: withRequired(ofEnd, server.connectTo),
   ...methods("TcpEnd", (runtime) => server.connectTo(ofEnd(runtime)), { ready: [] }),
   listen: withRequired(ofListen, server.listen),
-  ...methods("TransportServer", (runtime) => server.listen(ofListen(runtime)), { close: [] }),
 
   "new KeyvKvraft": (runtime) => (options) => new KeyvKvraft(idleClerk(runtime), options),
   kvraftDriver: (runtime) => (options) => kvraftDriver(idleClerk(runtime), options),
@@ -270,10 +282,8 @@ export const TABLE: Record<string, Row> = {
   ...methods("PaxosClient", (runtime) => new server.PaxosClient({ runtime }), {
     submit: ["v", 1],
     submitAll: [["v"], 1],
-    close: [],
   }),
   "new PaxosNode": withRequired(ofPaxosNode, (options) => new server.PaxosNode(paxosConfig, options).start()),
-  ...methods("PaxosNode", () => new server.PaxosNode(paxosConfig), { close: [] }),
 };
 
 /** Calls whose parameter looks like options, but to which the rule does not apply. */

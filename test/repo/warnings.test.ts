@@ -25,8 +25,10 @@ const OF_THE_LIBRARY: Reasons = {
   },
   "queue/reporter.ts": {
     "pass onError to work": "A failed task is retried or kept as a dead letter, and a failed call is made again.",
-    "an error in its onError": "The error is the listener's own, and the task's outcome must still be stored.",
-    "a worker of the queue": "It passes the last two warnings on.",
+    "an error in its ": "The error is the listener's own, and the task's outcome must still be stored.",
+    "pass onDead to work": "The dead letter stays in the store until it is retried or removed.",
+    "has met ${what}": "It passes the first two warnings on.",
+    "a worker of the queue": "It passes all these warnings on.",
   },
   "kvraft/client/jobs/registry.ts": {
     "is already started in this process": "The job's lock lets only one of the two functions run.",

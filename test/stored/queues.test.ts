@@ -14,7 +14,7 @@ const OUTCOMES = {
   running: { runs: { running: 2 } },
   interrupted: { runs: { interrupted: 2 } },
   lost: { runs: { lost: 3 } },
-  suspect: { runs: {}, dead: 1 },
+  suspect: { runs: { suspect: 5 } },
   failed: { runs: { failed: 2 } },
   retried: { runs: { retried: 1 } },
   dead: { runs: {}, dead: 1 },
@@ -33,7 +33,8 @@ test.each(fixturesOf("queues"))("$name: each task runs once, waits, or is a dead
       for (const [state, { runs, ...left }] of Object.entries(OUTCOMES)) {
         const ran = [];
         const worker = queueOf(state).work(({ data, attempt }) => void ran.push([data, attempt]), { onError() {} });
-        await world.runtime.clock.sleep(15_000);
+        // A task that is lost again waits for a random time.
+        await world.runtime.clock.sleep({ lost: 35_000, suspect: 125_000 }[state] ?? 5000);
         await worker.close();
         expect(ran, state).toEqual(Object.entries(runs));
         expect(await queueOf(state).counts(), state).toEqual({ ready: 0, delayed: 0, running: 0, dead: 0, ...left });

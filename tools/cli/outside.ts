@@ -162,6 +162,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   OVERFLOW: Exit.no,
   OUT_OF_BOUNDS: Exit.no,
   LEASE_ENDED: Exit.no,
+  TASK_FAILED: Exit.no,
   ENCODE: Exit.usage,
   BAD_METHOD: Exit.usage,
   STOPPED: Exit.unavailable,

@@ -2,6 +2,7 @@
 // client counts the TTL on its own clock, and aborts the lease's signal shortly before the leader could expire it.
 
 import {
+  Internal,
   ignoreExpected,
   InvalidArgumentError,
   KvraftError,
@@ -16,6 +17,7 @@ import { ClosedError } from "../../../service/internal.js";
 import { isText, isTtl, MAX_TTL_MS } from "../../commands.js";
 import { LeaseEndedError } from "../../errors.js";
 import { bindMethods } from "./bind-methods.js";
+import { markLeaseId } from "../ids.js";
 import { checkOnRead } from "./checked-signal.js";
 import type { RenewedLeases } from "./renewed-leases.js";
 
@@ -114,10 +116,16 @@ export async function openLease(
   const grantAndConfirm = async (callOptions: CallOptions): Promise<Lease> => {
     for (;;) {
       const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
+        id: markLeaseId(store.newLease(), Internal.isOfWorker in options),
         ttlMs,
         route: folder,
         end: (endOptions) => store.revoke(lease.id, endOptions, folder),
-        lostError: () => new LeaseEndedError("lease", /* key */ undefined, lease.isClerkClosed),
+        lostError: () =>
+          new LeaseEndedError(
+            "lease",
+            /* key */ undefined,
+            lease.isClerkClosed ? "has ended, because its Clerk was closed" : undefined,
+          ),
       });
       await lease.begin((id) => store.grant(id, ttlMs, callOptions, folder));
       if (lease.isClerkClosed) throw new ClosedError();
@@ -133,6 +141,8 @@ export async function openLease(
 }
 
 export interface KeepAliveOptions {
+  /** Default: a new id. */
+  readonly id?: number;
   readonly ttlMs: number;
   /** The lease's folder, or any key in it, by which a sharded store finds the lease. */
   readonly route?: string | undefined;
@@ -187,7 +197,7 @@ export class LeaseKeepAlive implements Lease {
   constructor(store: KeepAliveStore, options: KeepAliveOptions) {
     this.#store = store;
     this.#options = options;
-    this.id = store.newLease();
+    this.id = options.id ?? store.newLease();
     bindMethods(this, ["release", Symbol.asyncDispose]);
   }
 
@@ -373,8 +383,9 @@ export class LeaseKeepAlive implements Lease {
     const wasClosed = this.isClerkClosed;
     this.isClerkClosed = true;
     if (!this.isDraining) {
-      void this.release();
+      // The owner hears of it first, so that its last write precedes the revoke.
       this.#giveUp();
+      void this.release();
       return;
     }
 

@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
+import { openQueue } from "../../../../queue/index.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { findingsOf } from "../../../../server/monitoring/findings.js";
 import { healthOf } from "../../../../server/monitoring/health.js";
@@ -22,6 +23,27 @@ test("a node frees its own log, also after another program has filled the disk a
       await net.start(1);
       await overwrite(clerk, CAPACITY);
       expect(net.failures).toEqual([]);
+    },
+    { nodes: 1 },
+  ));
+
+test("on a full disk, a new worker drains its queue, which can be paused", () =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      await net.startAll();
+      const { clerk } = net.connect();
+      const queue = openQueue(clerk, "mail");
+      for (let n = 0; n < 60; n++) await queue.add(n, { id: String(n) });
+      await putUntilRefused(clerk);
+      await queue.pause();
+      const errors = new Set<string>();
+      const handler = ({ data, attempt, finish }) =>
+        attempt === 1 && data < 5 ? Promise.reject(new Error("no")) : data % 2 || finish(() => {});
+      await using _worker = queue.work(handler, { concurrency: 50, onError: ({ message }) => errors.add(message) });
+      await queue.resume();
+      await net.runtime.clock.sleep(10_000);
+      expect([await queue.counts(), errors]).toEqual([{ ready: 0, delayed: 0, running: 0, dead: 0 }, new Set(["no"])]);
     },
     { nodes: 1 },
   ));

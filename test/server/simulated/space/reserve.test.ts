@@ -6,7 +6,8 @@ import { describe, expect, test } from "vitest";
 
 import { OpKind } from "../../../../kvraft/commands.js";
 import { StepKind } from "../../../../kvraft/etcd-commands.js";
-import { reserveShareOf, ReserveShare } from "../../../../kvraft/server/reserve-shares.js";
+import { ReserveShare } from "../../../../kvraft/server/reserve-share.js";
+import { reserveShareOf } from "../../../../kvraft/server/reserve-shares.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { simulate } from "../../../../sim/index.js";
 import { SEED, seedsOf } from "../../../harness/runner/depth.js";
