@@ -21,6 +21,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["list ls watch txn", async () => (await import("./keys/keys.js")).keyCommands],
   ["lock elect", async () => (await import("./keys/lock.js")).lockCommands],
   ["status transfer snapshot", async () => (await import("./cluster/operate.js")).operateCommands],
+  ["queue", async () => (await import("./queue/queue.js")).queueCommand],
   ["usage", async () => (await import("./survey/usage.js")).usageCommand],
   ["locks", async () => (await import("./survey/locks.js")).locksCommand],
   ["leases", async () => (await import("./survey/leases.js")).leasesCommand],

@@ -54,6 +54,10 @@ const SUMMARIES = {
   usage: { usage: "usage [prefix]", description: "show keys and bytes by prefix, and the largest keys" },
   locks: { usage: "locks [prefix]", description: "show who holds each lock, and how many wait" },
   leases: { usage: "leases [action] [operand]", description: "list the leases, or revoke one" },
+  queue: {
+    usage: "queue [list|status|tasks|remove|clear|retry|pause|resume] [name] [id]",
+    description: "show the work queues and their tasks, or steer one",
+  },
   export: {
     usage: "export [file]",
     description: "write keys, values and TTLs as JSON lines to a file, or to standard output",
@@ -102,7 +106,7 @@ export type CommandName = keyof typeof SUMMARIES;
 const TASKS: Readonly<Record<string, readonly CommandName[]>> = {
   "Run a cluster:": ["cluster", "serve"],
   "Read and write keys:": ["get", "put", "del", "list", "watch", "append", "increment", "cas", "txn", "touch", "ttl"],
-  "Coordinate processes:": ["lock", "elect", "locks", "leases"],
+  "Coordinate processes:": ["lock", "elect", "locks", "leases", "queue"],
   "Monitor and diagnose:": ["status", "usage", "verify", "inspect", "bench"],
   "Manage a cluster:": ["member", "user", "shards", "transfer", "snapshot"],
   "Back up and move data:": ["backup", "restore", "export", "import"],
