@@ -19,6 +19,7 @@ const BENCHMARKS: Readonly<Record<string, string>> = {
   "many-keys": "memory, CPU time, pauses and a restart with millions of small keys, beside Redis and etcd",
   embedded: "openStore beside SQLite and lmdb",
   queue: "the work queue beside BullMQ",
+  "queue-calls": "the calls that inspect and steer a queue, with a large backlog",
   "small-store": "the memory and the restart of a store with 100 keys, after a million writes; starts after a load",
   full: "the peak memory of a full node under load, for each class of keys",
   integrity: "the cost of scrubbing and comparing 1 GB",
