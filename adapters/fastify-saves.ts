@@ -110,7 +110,9 @@ export class FastifySaves {
   async #read(keys: PrefixedKeys, { id, expectedGeneration, origin }: Save): Promise<Entry> {
     const entry = await this.#reads.entry(keys, id);
     const isExpected = entry !== null && generationOf(sessionOf(entry), id) === expectedGeneration;
-    if (!isExpected || (await isSuccessor(keys, id, entry, origin))) throw sessionEnded();
+    if (!isExpected) throw sessionEnded();
+    const mayBeStale = origin === "unknown" ? isReused(entry) : await isSuccessor(keys, id, entry, origin);
+    if (mayBeStale) throw sessionEnded();
     return entry;
   }
 

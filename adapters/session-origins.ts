@@ -7,6 +7,9 @@
 // - express-session copies in the store's `createSession`.
 // - @fastify/session copies the loaded cookie's `toJSON()` into options that its session keeps under a symbol.
 // - Other programs pass plain data. It has an origin if it is loaded data, or holds an object from such data.
+//
+// A wrapper of the store may copy a session, or encrypt it. The origin is then lost, and only its cookie shows that it
+// is no record of a program's own.
 
 import type { StoredSession } from "./stored-session.js";
 
@@ -31,6 +34,8 @@ interface ExpressStore {
 }
 
 const TRACE = Symbol("origin");
+/** All stores share these, because a request may outlast a hot reload. */
+const traces = new WeakMap<object, Trace | "unknown">();
 
 const isObject = (value: unknown): value is object => typeof value === "object" && value !== null;
 
@@ -39,8 +44,12 @@ export function belongsToRequest(session: StoredSession): boolean {
   return isObject(session) && "save" in session && typeof session.save === "function";
 }
 
+/** Both libraries give each cookie the field `originalMaxAge`. */
+function hasSessionCookie(session: StoredSession): boolean {
+  return isObject(session) && isObject(session.cookie) && "originalMaxAge" in session.cookie;
+}
+
 export class SessionOrigins {
-  readonly #traces = new WeakMap<object, Trace | "unknown">();
   /** Undefined under any other library than express-session. */
   readonly #createSession: ExpressStore["createSession"];
 
@@ -48,11 +57,10 @@ export class SessionOrigins {
   constructor(prototype: ExpressStore) {
     const inherited = prototype.createSession;
     if (inherited === undefined) return;
-    const traces = this.#traces;
     this.#createSession = prototype.createSession = function (request, data) {
-      const session = inherited.call(this, request, data);
       // A wrapper of `get` may have copied the data.
-      const trace = traces.get(data) ?? "unknown";
+      const trace = traces.get(data) ?? traces.get(data.cookie) ?? "unknown";
+      const session = inherited.call(this, request, data);
       traces.set(session, trace).set(session.cookie, trace);
       return session;
     };
@@ -62,10 +70,9 @@ export class SessionOrigins {
   noteLoaded(id: string, data: StoredSession, revision: number): void {
     if (!isObject(data)) return;
     const trace = { id, revision };
-    for (const part of [data, ...Object.values(data)]) if (isObject(part)) this.#traces.set(part, trace);
+    for (const part of [data, ...Object.values(data)]) if (isObject(part)) traces.set(part, trace);
 
-    const mayBeFastify = this.#createSession === undefined && isObject(data.cookie) && "originalMaxAge" in data.cookie;
-    if (!mayBeFastify) return;
+    if (this.#createSession !== undefined || !hasSessionCookie(data)) return;
     const toJSON = function (this: object): object {
       return { ...this, [TRACE]: trace };
     };
@@ -77,16 +84,16 @@ export class SessionOrigins {
     // A program may save the same plain data again on purpose, as a test does.
     if (!belongsToRequest(session)) return;
     const revision = saving.catch(() => {
-      this.#traces.delete(session);
+      traces.delete(session);
       return 0;
     });
-    this.#traces.set(session, { id, revision });
+    traces.set(session, { id, revision });
   }
 
   originOf(id: string, session: StoredSession): Origin {
-    const traces = this.#tracesOf(session);
-    if (traces.length === 0) return this.#isNew(session) ? "new" : "unknown";
-    for (const trace of traces) {
+    const found = this.#tracesOf(session);
+    if (found.length === 0) return this.#isNew(session) ? "new" : "unknown";
+    for (const trace of found) {
       if (trace === "unknown") return trace;
       if (trace.id === id) return trace.revision;
     }
@@ -95,17 +102,17 @@ export class SessionOrigins {
 
   #tracesOf(session: StoredSession): (Trace | "unknown")[] {
     if (!isObject(session)) return [];
-    const own = this.#traces.get(session);
+    const own = traces.get(session);
     if (own !== undefined) return [own];
-    if (!belongsToRequest(session)) return Object.values(session).flatMap((part) => this.#traces.get(part) ?? []);
+    if (!belongsToRequest(session)) return Object.values(session).flatMap((part) => traces.get(part) ?? []);
 
     const hidden = Object.getOwnPropertySymbols(session).map((name): unknown => Reflect.get(session, name));
     return hidden.filter(isObject).flatMap((options) => (options as { [TRACE]?: Trace })[TRACE] ?? []);
   }
 
-  /** A request's session is new only on evidence, because the mistake would undo a logout. */
+  /** A library's session is new only on evidence, because the mistake would undo a logout. */
   #isNew(session: RequestSession): boolean {
-    if (!belongsToRequest(session)) return true;
+    if (!belongsToRequest(session)) return !hasSessionCookie(session);
     if (this.#createSession === undefined) return session.isPersisted?.() === false;
     // If the request has another store, which wraps this one, a loaded session has not passed our `createSession`.
     return session.req?.sessionStore?.createSession === this.#createSession;

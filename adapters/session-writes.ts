@@ -102,7 +102,8 @@ export function unlessDestroyed(keys: PrefixedKeys, id: string, reading: Promise
 
 /** The error for a save that comes too late. `@fastify/session` requires this code. */
 export function sessionEnded(): Error {
-  const message = "the session has expired, or was destroyed or regenerated; begin a new session";
+  const message =
+    "the session has expired, or was destroyed or regenerated; begin a new session, or in a test, delete the store's prefix";
   return Object.assign(new Error(message), { code: "ENOENT" });
 }
 

@@ -72,21 +72,56 @@ describe.each(FRAMEWORKS)("%s", (_, session, start) => {
   });
 });
 
-test("a store that wraps ours and copies the data cannot undo a logout", async () => {
+const copy = (data) => JSON.parse(JSON.stringify(data));
+
+/** Each of these returns the methods of a store that wraps `inner`. */
+const WRAPPERS = {
+  "copies what it gets": (inner) => ({ get: (id, done) => inner.get(id, (error, data) => done(error, copy(data))) }),
+  "copies what it saves": (inner) => ({ set: (id, data, done) => inner.set(id, copy(data), done) }),
+  "adds a field": (inner) => ({ set: (id, data, done) => inner.set(id, { ...data, savedAt: 1 }, done) }),
+  "encodes the data": (inner) => ({
+    get: (id, done) => inner.get(id, (error, data) => done(error, data && JSON.parse(data.box))),
+    set: (id, data, done) => inner.set(id, { cookie: data.cookie, box: JSON.stringify(data) }, done),
+  }),
+};
+
+test.each(Object.keys(WRAPPERS))("a store that wraps ours and %s cannot undo a logout", async (name) => {
   const inner = sessionStore(expressSession, await open());
-  const store = Object.assign(new expressSession.Store(), {
-    get: (id, done) => inner.get(id, (error, data) => done(error, structuredClone(data))),
-    set: inner.set,
-    destroy: inner.destroy,
-  });
+  const { get, set, destroy } = inner;
+  const store = Object.assign(new expressSession.Store(), { get, set, destroy }, WRAPPERS[name](inner));
   const app = await startExpress({ express, session: expressSession }, store);
   onTestFinished(app[Symbol.dispose]);
   const browser = new Browser();
   await browser.call(app, "login", "ada");
   const finish = await browser.begin(app, "slowChange");
   await browser.call(app, "logout");
-  await finish();
+  await finish().catch(() => {});
   expect(await browser.call(app, "me")).toEqual({});
+});
+
+test("under Fastify, a get that copies the data cannot bring a session back under a reused id", async () => {
+  const store = sessionStore(fastifySession, await open());
+  Object.assign(store, WRAPPERS["copies what it gets"]({ get: store.get }));
+  const app = await startFastify({ Fastify, cookie, session: fastifySession }, store);
+  onTestFinished(app[Symbol.dispose]);
+  const browser = new Browser();
+  await browser.call(app, "login", "ada");
+  const finish = await browser.begin(app, "slowChange");
+  await browser.call(app, "logout");
+  await browser.call(app, "login", "bob");
+  await finish();
+  expect(await browser.call(app, "me")).toEqual({ user: "bob" });
+});
+
+test("under Express, a get that adds a default still saves the changes of a session with a reused id", async () => {
+  const store = sessionStore(expressSession, await open());
+  const { get } = store;
+  store.get = (id, done) => get(id, (error, data) => done(error, data && { theme: "dark", ...data }));
+  const app = await startExpress({ express, session: expressSession }, store);
+  onTestFinished(app[Symbol.dispose]);
+  const browser = new Browser();
+  for (const route of ["login", "logout", "login", "count", "count"]) await browser.call(app, route, "ada");
+  expect(await browser.call(app, "me")).toEqual({ user: "ada", count: 2 });
 });
 
 async function listen(app) {
