@@ -9,7 +9,7 @@ const LOSSES: Readonly<Record<string, string>> = {
   Promise: "a Promise would become {}, so await it",
   Map: "a Map would become {}, so use Object.fromEntries(map)",
   Set: "a Set would become {}, so use [...set]",
-  Error: "an Error would lose its name and message, so copy those into a plain object",
+  Error: "an Error would lose its name, message or causes, so copy those into a plain object",
 };
 /** JSON keeps the contents of these types, even if they have no fields. */
 const KEPT_TYPES = /^(Object|String|Number|Boolean|\w*Array)$/;
@@ -57,7 +57,7 @@ function refuseLoss(_key: string, value: unknown): unknown {
   if (!hasHiddenContents(value, type)) return value;
   if (Object.hasOwn(LOSSES, type)) throw new TypeError(LOSSES[type]);
 
-  const advice = "entries" in value ? ", so use Object.fromEntries(value)" : "";
+  const advice = "entries" in value ? ", so use Object.fromEntries(value)" : ", unless you give it a toJSON";
   throw new TypeError(`an object of type ${type} would become {}${advice}`);
 }
 
@@ -65,16 +65,18 @@ function hasHiddenContents(value: object, type: string): boolean {
   if (KEPT_TYPES.test(type)) return false;
   const hasFields = Object.keys(value).length > 0;
   if (type === "Error") {
-    // A message may also be an ordinary field, or be computed from such fields.
-    const message = Object.getOwnPropertyDescriptor(value, "message");
-    return !hasFields || (message?.enumerable === false && message.value !== "");
+    // These may also be ordinary fields, and a message may be computed from such fields.
+    const isHidden = (name: string): boolean => {
+      const field = Object.getOwnPropertyDescriptor(value, name);
+      return field?.enumerable === false && field.value !== "" && field.value !== undefined;
+    };
+    return !hasFields || ["message", "cause", "errors"].some(isHidden);
   }
   if (hasFields && !Object.hasOwn(LOSSES, type)) return false;
 
-  const { entries, next } = value as Partial<Map<unknown, unknown> & Iterator<unknown>>;
-  if (typeof entries === "function") return entries.call(value).next?.().done !== true;
-  // Any other type is a name that a program's class has given itself.
-  return type in globalThis || typeof next === "function";
+  // Only a collection shows whether it is empty.
+  const { entries } = value as Partial<Map<unknown, unknown>>;
+  return typeof entries !== "function" || entries.call(value).next?.().done !== true;
 }
 
 /** @throws NotJsonError, which does not quote the value, because it may be a secret. */

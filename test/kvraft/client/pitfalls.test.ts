@@ -29,6 +29,8 @@ test(
       [[new Headers({ a: "b" })], "Headers would become {}, so use Object.fromEntries(value)"],
       [{ query: new URLSearchParams("a=b") }, "URLSearchParams would become {}"],
       [/x/, "RegExp would become {}"],
+      [Object.assign(new AggregateError([withCode]), { code: "ECONNREFUSED" }), "or causes"],
+      [new Intl.Locale("de"), "Intl.Locale would become {}, unless you give it a toJSON"],
       [new Error(), "an Error would lose its name"],
       [new Set([1]).values(), "Set Iterator would become {}"],
       [Promise.resolve(), "await it"],
@@ -51,13 +53,8 @@ test(
         return this.issues.join();
       }
     }
-    class Defaults {
-      get [Symbol.toStringTag]() {
-        return "Defaults";
-      }
-    }
     const withFields = Object.assign(new Error(), { name: "HttpError", message: "not found" });
-    for (const value of [new IssuesError(), withFields, new Defaults(), new Map(), new Set(), new Headers()]) {
+    for (const value of [new IssuesError(), withFields, new Map(), new Set(), new Headers()]) {
       await clerk.putJSON("k", { value });
       expect(await clerk.get("k")).toBe(JSON.stringify({ value }));
     }
