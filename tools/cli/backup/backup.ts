@@ -2,6 +2,7 @@
 // It writes kvraft's own format, or that of `etcdctl snapshot save`.
 
 import { createHash } from "node:crypto";
+import { join } from "node:path";
 
 import type { Command } from "commander";
 
@@ -15,11 +16,14 @@ import {
   oneOf,
   setting,
   visible,
+  visibleLine,
 } from "../../../runtime/index.js";
 import { backupFromDirectory, wholeBackupFromDirectory } from "../../../server/backup/directory.js";
 import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
 import { FORMATS, type BackupOptions, type BackupProgress } from "../../../server/backup/options.js";
 import { DEFAULT_GROUP } from "../../../server/config/settings.js";
+import { read } from "../../../server/identity/identity-file.js";
+import { nodeDisk } from "../../../storage/index.js";
 import { addCommand, readFlags, warn, type CommandSpec, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { storeFlags, withStore, type StoreContext } from "../store-options.js";
@@ -60,6 +64,15 @@ const etcdHoldsOnly = (group: string): string =>
 const keepsForeign = (files: readonly string[]): string =>
   `--keep leaves ${counted(files.length, "file")} that may be of another cluster, such as ${files[0]}; if this store ` +
   "has begun empty by accident, restore that backup, and otherwise move those files away";
+
+const LACKS_USERS =
+  "this store has been served with credentials, but a backup with --data-dir has no users, so its restore is open to " +
+  "every caller; to keep the users, close the store and use --from-dir";
+
+async function mayHaveUsers(dataDir: string): Promise<boolean> {
+  const { credentials = [], hasRestrictedUsers } = (await read(join(dataDir, "node-1"), nodeDisk)) ?? {};
+  return credentials.length > 0 || hasRestrictedUsers === true;
+}
 
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
@@ -110,6 +123,8 @@ export function backupCommand(program: Command, outside: Outside): void {
       const plain: Begin = (options) => client.backup({ ...options, onLoss, requestTimeoutMs: limits.timeoutMs });
       const forEtcd: Begin = (options) => plain({ ...options, format });
       await write(isEtcd ? forEtcd : plain, plain);
+      const { dataDir } = readFlags(storeFlags, texts);
+      if (dataDir !== undefined && (await mayHaveUsers(dataDir))) warn(outside, LACKS_USERS);
       return Exit.ok;
     };
     return withStore(texts, outside, use, { operands: [file] });
@@ -146,7 +161,7 @@ async function save(file: string, texts: Texts, outside: Outside, begin: Begin):
     file === "-" ? writeBackupOut(outside, chunks(signal), signal) : writeBackupFile(file, chunks(signal)),
   ).finally(() => bar.clear());
   const sha256 = hash.digest("hex");
-  const text = `wrote ${bytes(size)} to ${file === "-" ? "standard output" : file}, sha256 ${sha256}`;
+  const text = `wrote ${bytes(size)} to ${file === "-" ? "standard output" : visibleLine(file)}, sha256 ${sha256}`;
   const print = file === "-" ? outside.err : outside.out;
   print(visible(`${texts["json"] ? JSON.stringify({ file, bytes: size, sha256 }) : text}\n`));
 }

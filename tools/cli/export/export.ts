@@ -18,6 +18,7 @@ import {
   timeOfDay,
   visible,
   visibleJson,
+  visibleLine,
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
 import { writeBackupFile, writeBackupOut } from "../backup/files.js";
@@ -212,7 +213,7 @@ class Exporter {
 
 function describe({ keys, bytes: size, lockKeys, leasedKeys }: Summary, file: string): string {
   return [
-    `exported ${counted(keys, "key")}, ${bytes(size)}, to ${file === "-" ? "standard output" : file}`,
+    `exported ${counted(keys, "key")}, ${bytes(size)}, to ${file === "-" ? "standard output" : visibleLine(file)}`,
     ...(lockKeys > 0 ? [`left out ${counted(lockKeys, "key")} of locks`] : []),
     ...(leasedKeys > 0 ? [`left out ${counted(leasedKeys, "key")} of leases, which --leased includes`] : []),
   ].join("; ");
