@@ -51,8 +51,9 @@ export class Endings {
     const { batch, written } = this.#open;
     batch.tasks.push(task);
     batch.writes.push(...endingOf(context, task, record));
-    if (record !== undefined)
+    if (record !== undefined) {
       batch.conditions.push([context.keys.ids + id, "value", "=", encodeRecord(context, record)]);
+    }
     await written;
   }
 

@@ -34,9 +34,11 @@ export async function readWorkload(context: QueueContext, call: CallOptions): Pr
   ]);
 
   const claimedByWorker = new Map<string, Map<string, number | undefined>>();
-  for (const { key, worker, tasks } of claims.toSorted((a, b) => (sinceMsOf(a.key) ?? 0) - (sinceMsOf(b.key) ?? 0))) {
+  for (const { key, worker, tasks: claimedTasks } of claims.toSorted(
+    (a, b) => (sinceMsOf(a.key) ?? 0) - (sinceMsOf(b.key) ?? 0),
+  )) {
     const claimed = getOrMake(claimedByWorker, worker, () => new Map());
-    for (const task of tasks) claimed.set(task, sinceMsOf(key));
+    for (const task of claimedTasks) claimed.set(task, sinceMsOf(key));
   }
 
   const workload: Workload = { workers: [], running: new Map() };
@@ -98,8 +100,9 @@ export async function* tasks<T>(context: QueueContext, options: TasksOptions = {
     const running = hasRunning ? (await readWorkload(context, call)).running : new Map<string, Running>();
     const describe = (entry: Entry): Promise<TaskInfo<T>> =>
       infoOf(context, entry, state, running.get(entry.key), call);
-    for await (const page of pagesOf(entriesOf(context, state, running, call)))
+    for await (const page of pagesOf(entriesOf(context, state, running, call))) {
       yield* await Promise.all(page.map(describe));
+    }
   }
 }
 

@@ -78,6 +78,6 @@ export class Mover {
   }
 }
 
-function ifLacksRoom<T>(smallerWrite: () => Promise<T>): (error: unknown) => Promise<T> {
-  return (error) => (lacksRoom(error) ? smallerWrite() : Promise.reject(error));
+function ifLacksRoom<T>(smallerWrite: () => Promise<T>): (refusal: unknown) => Promise<T> {
+  return (refusal) => (lacksRoom(refusal) ? smallerWrite() : Promise.reject(refusal));
 }

@@ -55,8 +55,9 @@ export class Reporter {
 
   #reportAs(kind: string, error: unknown, task: TaskState | undefined): void {
     const { onError } = this.#settings;
-    if (onError)
+    if (onError) {
       return void this.#notify("onError", () => onError(error, task && { id: idOf(task), attempt: task.attempt }));
+    }
     const which = task === undefined ? "" : `Task ${visibleJson(idOf(task))}: `;
     this.#warnOnce(kind, `${kind}; pass onError to work to see them all. ${which}${textOf(error)}`);
   }

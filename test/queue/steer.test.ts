@@ -246,6 +246,7 @@ test("each call refuses a surplus argument, and clear needs a state", async () =
     await expect(call(), name).rejects.toThrow(`${name} got an argument too many`);
   }
   expect(() => openQueue(kv, NAME, { attempts: 1 })).toThrow("an argument too many");
-  for (const options of [undefined, { state: "waiting" }])
+  for (const options of [undefined, { state: "waiting" }]) {
     await expect(queue.clear(options)).rejects.toThrow('must be "running"');
+  }
 });

@@ -35,6 +35,7 @@ test("workers of both releases are killed in a deploy and a rollback, and each t
   );
   const { entries } = await kv.list("mail/done/", LIMIT);
   expect([entries.length, new Set(entries.map(({ value }) => value))]).toEqual([steps.length * TASKS, new Set(["1"])]);
-  for (const adder of adders)
+  for (const adder of adders) {
     expect([await adder.add(0, { id: "id-0" }), await adder.add(3, { id: "id-3" })]).toEqual([false, false]);
+  }
 });

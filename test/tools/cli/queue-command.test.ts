@@ -43,8 +43,9 @@ test.each(Object.keys(STORES))("it shows and steers the queues of %s", async (ki
 
   const mail = openQueue(kv, "acme/mail");
   for (const id of ["bad", "worse", "hangs"]) await mail.add({ to: `${id}\n` }, { id });
-  for (const name of ["acme/mail/urgent", "acme/mail2", "bulk"])
+  for (const name of ["acme/mail/urgent", "acme/mail2", "bulk"]) {
     await openQueue(kv, name).add(1, { delayMs: 3_600_000 });
+  }
   await kv.put("acme/files/.env", "");
   await new Promise((onHang) => {
     const handler = ({ id }) =>

@@ -166,8 +166,9 @@ async function clear(context: StoreContext, { name, state }: Request): Promise<C
 async function retry(context: StoreContext, { name, id }: Request): Promise<CommandResult> {
   const queue = queueOf(context, name);
   const keys: string[] = [];
-  for await (const letter of queue.deadLetters(context.limits))
+  for await (const letter of queue.deadLetters(context.limits)) {
     if (id === "" || letter.id === id) keys.push(letter.key);
+  }
 
   let retried = 0;
   while (keys.length > 0) {

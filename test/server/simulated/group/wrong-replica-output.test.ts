@@ -8,7 +8,7 @@ import { KV_SERVICE, QueryKind } from "../../../../kvraft/internal.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { Client } from "../../../../service/index.js";
 import { isShardCommand, RepairKind, ShardKind } from "../../../../shards/protocol.js";
-import { resumingScan } from "../../../../tools/cli/survey/reading.js";
+import { resumingScan } from "../../../../kvraft/client/ranges/resuming-scan.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { corruptItem } from "../../../harness/corrupt-item.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
@@ -104,7 +104,7 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
       // The condition holds on the leader alone.
       expect((await clerk.putIf(KEY, "9000", 77)).ok).toBe(true);
       const follow = consume(clerk.follow("bank/"));
-      const scan = resumingScan({ client: { clerk }, limits: {} } as never, "", {});
+      const scan = resumingScan(clerk, "", {});
       await scan.next();
       await sleep(1000);
       await repair();
@@ -156,7 +156,7 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
     story(isSharded, async ({ net, clerk, fill, repair, sleep }) => {
       await fill("bank/z");
       corrupt(net, 1);
-      const scan = resumingScan({ client: { clerk }, limits: {} } as never, "", {});
+      const scan = resumingScan(clerk, "", {});
       expect((await scan.next()).value.value).toBe("9000");
       await repair();
       const rest = consume(scan);
