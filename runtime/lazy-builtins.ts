@@ -21,3 +21,8 @@ export function isIP(text: string): number {
 export function crc32(data: string | Uint8Array, start?: number): number {
   return process.getBuiltinModule("node:zlib").crc32(data, start);
 }
+
+/** Unlike `instanceof`, this is true for a promise of another realm, and false for that of a library. */
+export function isNativePromise(value: unknown): boolean {
+  return process.getBuiltinModule("node:util").types.isPromise(value);
+}

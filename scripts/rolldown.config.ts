@@ -21,7 +21,6 @@ const shims = `${page}shims/`;
 /** Browser replacements for the Node modules that the simulation imports. */
 const SHIMS: Readonly<Record<string, string>> = {
   "node:events": `${shims}globals.ts`,
-  "node:util": `${shims}util.ts`,
   "node:zlib": `${shims}zlib.ts`,
   [`${root}runtime/lazy-builtins.ts`]: `${shims}zlib.ts`,
   [`${root}storage/node-disk.ts`]: `${shims}node-disk.ts`,

@@ -28,7 +28,7 @@ export function effectiveStepsOf(op: WriteOp, result: WriteResult): readonly Key
     return (isTrue ? then : otherwise).filter((step, i) => hasChanged(step, effects[i]));
   }
   // A result is a revision, which is negated if the key was absent, or a revision and an `Effect`.
-  const effect = typeof result === "number" ? result : (result as readonly number[])[1];
+  const effect = typeof result === "number" ? result : (result as readonly number[]).at(-1);
   return keyedStepsOf(op).filter((step) => hasChanged(step, effect));
 }
 

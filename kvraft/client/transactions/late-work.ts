@@ -12,9 +12,14 @@
 // To see such a write before the commit, the attempt stays open until no read is pending and no microtask is left. A
 // branch that waits for anything else, such as a timer, finds the attempt closed, and its next use of `tx` throws.
 
-import { types } from "node:util";
-
-import { afterMicrotasks, InvalidArgumentError, MICROTASK, type Clock, type Runtime } from "../../../runtime/index.js";
+import {
+  afterMicrotasks,
+  InvalidArgumentError,
+  isNativePromise,
+  MICROTASK,
+  type Clock,
+  type Runtime,
+} from "../../../runtime/index.js";
 import { show } from "../../errors.js";
 import { warnOnce } from "../warn-once.js";
 import type { Cancellation } from "./cancellation.js";
@@ -63,7 +68,7 @@ function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
  * sandbox.
  */
 function nativePromiseOf<T>(thenable: PromiseLike<T>): Promise<T> {
-  return types.isPromise(thenable) ? (thenable as Promise<T>) : (async () => await thenable)();
+  return isNativePromise(thenable) ? (thenable as Promise<T>) : (async () => await thenable)();
 }
 
 export class LateWork {

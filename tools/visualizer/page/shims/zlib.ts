@@ -1,4 +1,4 @@
-// Stands in for node:zlib in the visualizer's page, which runs the simulator in a browser.
+// Stands in for node:zlib and runtime/lazy-builtins.ts in the visualizer's page, which runs the simulator in a browser.
 
 const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
   let value = byte;
@@ -12,3 +12,5 @@ export function crc32(data: Uint8Array, start = 0): number {
   for (const byte of data) crc = (crc >>> 8) ^ (TABLE[(crc ^ byte) & 0xff] as number);
   return ~crc >>> 0;
 }
+
+export const isNativePromise = (value: unknown): boolean => value instanceof Promise;
