@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { openQueue, type TaskStateName } from "kvraft/queue";
+import { openQueue, type TaskInfo, type TaskStateName } from "kvraft/queue";
 import { openStore } from "kvraft/server";
 import { beginBenchmark } from "./lib/command.js";
 import { grouped, markdownTable } from "./lib/figures.js";
@@ -13,7 +13,8 @@ const options = beginBenchmark({
   tasks: ["100000", "ready tasks; every second one has an id"],
   workers: ["200", "workers, each with four tasks that never end"],
 });
-const [tasks, workers] = [Number(options.tasks), Number(options.workers)];
+const tasks = Number(options.tasks);
+const workers = Number(options.workers);
 const CONCURRENCY = 4;
 const BATCH = 1000;
 
@@ -27,19 +28,17 @@ for (let start = 0; start < tasks; start += BATCH) {
 for (let i = 0; i < workers; i++) queue.work(() => new Promise(() => {}), { concurrency: CONCURRENCY });
 while ((await queue.counts()).running < workers * CONCURRENCY) await sleep(200);
 
-/** Returns the id of the last task that it has listed. */
-async function list(state: TaskStateName, limit = Infinity): Promise<string> {
-  let lastId = "";
-  for await (const { id } of queue.tasks({ state })) {
-    lastId = id;
-    if (--limit === 0) break;
-  }
-  return lastId;
+/** Returns the last task that it has listed. */
+async function list(state: TaskStateName, limit = Infinity): Promise<TaskInfo<number>> {
+  let last: TaskInfo<number> | undefined;
+  for await (last of queue.tasks({ state })) if (--limit === 0) break;
+  return last as TaskInfo<number>;
 }
 
 const rows = [["call", "ms", "CPU ms"]];
 async function time<T>(name: string, call: () => Promise<T>): Promise<T> {
-  const [startMs, cpuBefore] = [performance.now(), process.cpuUsage()];
+  const startMs = performance.now();
+  const cpuBefore = process.cpuUsage();
   const result = await call();
   const { user, system } = process.cpuUsage(cpuBefore);
   rows.push([name, grouped(performance.now() - startMs), grouped((user + system) / 1000)]);
@@ -49,10 +48,11 @@ async function time<T>(name: string, call: () => Promise<T>): Promise<T> {
 await time("counts", () => queue.counts());
 await time("status", () => queue.status());
 await time("tasks: all running ones", () => list("running"));
-await time("tasks: the first 20 ready ones", () => list("ready", 20));
-const generatedId = await time("tasks: all ready ones", () => list("ready"));
+const early = await time("tasks: the first 20 ready ones", () => list("ready", 20));
+const last = await time("tasks: all ready ones", () => list("ready"));
 await time("remove by the id of add", () => queue.remove(`task-${tasks - 2}`));
-await time("remove by a generated id", () => queue.remove(generatedId));
+await time("remove by a key", () => queue.remove(early.key));
+await time("remove by a generated id", () => queue.remove(last.id));
 await time("clear the ready tasks", () => queue.clear({ state: "ready" }));
 console.log(markdownTable(rows));
 await kv.close();

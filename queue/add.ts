@@ -48,9 +48,8 @@ async function writeUnlessKnown(
   let modified = 0;
   for (;;) {
     const isUnchanged: Comparison = [idKey, "modified", "=", modified];
-    const { ok, results } = await context.kv.compare([isUnchanged], writes, [["get", idKey]], call);
-    if (ok) return true;
-    const entry = results[0] as Entry | null;
+    if ((await context.kv.compare([isUnchanged], writes, [], call)).ok) return true;
+    const entry = await context.kv.entry(idKey, call);
     if (await isKnown(context, entry, call)) return false;
     modified = entry?.modified ?? 0;
   }

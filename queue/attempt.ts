@@ -2,7 +2,7 @@
 
 import { types } from "node:util";
 
-import { checkOnRead, checkSurplus, fromJson, LeaseEndedError, type Transaction } from "../kvraft/internal.js";
+import { checkOnRead, checkSurplus, coreOf, fromJson, LeaseEndedError, type Transaction } from "../kvraft/internal.js";
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -50,6 +50,8 @@ export class Attempt {
   /** Resolves the promise of `run`. It is undefined once the attempt has ended. */
   #settle: ((outcome: Outcome) => void) | undefined;
   readonly #pendingFinishes = new Set<Promise<unknown>>();
+  /** How many of those calls are in their bodies, and so have sent no commit. */
+  #runningBodies = 0;
   #isFinished = false;
   #finishOutcome = DONE;
 
@@ -66,10 +68,8 @@ export class Attempt {
 
   /** Resolves when the handler has ended, or earlier if the attempt is interrupted. */
   run(): Promise<Outcome> {
-    const { runtime, settings } = this.#context;
     return new Promise((resolve) => {
-      const limit = { timeoutMs: settings.taskTimeoutMs };
-      const stopTimer = watchDeadline(runtime.clock, "work", limit, () => void this.#onTimeLimit());
+      const stopTimer = this.#startTimer();
       this.#settle = (outcome) => {
         this.#settle = undefined;
         stopTimer?.();
@@ -82,7 +82,7 @@ export class Attempt {
 
   /** Called if the task's key is gone. Its own `finish` may be the cause. */
   onKeyGone(): void {
-    if (this.#isFinished || this.#pendingFinishes.size > 0) return;
+    if (this.#isFinished || this.#pendingFinishes.size > this.#runningBodies) return;
     this.#interrupt(this.#goneError("work"), STOPPED);
   }
 
@@ -94,12 +94,24 @@ export class Attempt {
     );
   }
 
+  /** The timer ends with the Clerk, or it would keep the process alive. */
+  #startTimer(): (() => void) | undefined {
+    const { kv, runtime, settings } = this.#context;
+    if (settings.taskTimeoutMs === Infinity) return undefined;
+    const closed = coreOf(kv)?.leases.closed;
+    const limits = { timeoutMs: settings.taskTimeoutMs, ...(closed && { signal: closed }) };
+    return watchDeadline(runtime.clock, "work", limits, (makeError) => {
+      if (closed?.aborted === true) this.#interrupt((this.#lost.reason as Error) ?? makeError(false), STOPPED);
+      else void this.#onTimeLimit();
+    });
+  }
+
   async #onTimeLimit(): Promise<void> {
     const { kv, keys, runtime, settings } = this.#context;
     if (this.#pendingFinishes.size > 0) {
       // The `finish` may be waiting for the store, which is not the task's fault.
       await kv.entry(keys.paused, untilAborted(this.#lost)).catch(() => {});
-      await runtime.clock.sleep(FINISH_GRACE_MS, this.#lost).catch(() => {});
+      if (this.#settle !== undefined) await runtime.clock.sleep(FINISH_GRACE_MS);
     }
     const message = `the task has run for over ${settings.taskTimeoutMs} ms; if it needs that long, raise taskTimeoutMs`;
     const error = new TimeoutError(message, /* maybeApplied */ false);
@@ -194,9 +206,14 @@ export class Attempt {
       if ((await tx.entry(task.key)) === null) throw this.#goneError("finish");
       const record = task.state.id === "" ? undefined : await recordOf(context, task, (key) => tx.entry(key));
       writeThrough(tx, endingOf(context, task, record));
-      const result = await body(tx);
-      this.#throwIfAborted();
-      return result;
+      this.#runningBodies++;
+      try {
+        const result = await body(tx);
+        this.#throwIfAborted();
+        return result;
+      } finally {
+        this.#runningBodies--;
+      }
     };
     // The Clerk's default timeout would make a pause of the store the task's failure.
     const { signal = this.#lost, timeoutMs = Infinity } = options;

@@ -47,10 +47,12 @@ export interface Queue<T> {
   /** Yields the tasks that have failed for good, oldest first. */
   deadLetters(options?: CallOptions): AsyncIterable<DeadLetter<T>>;
   /**
-   * Removes a task in any state, and frees its id. Resolves to false if there is none. If the task runs, it cannot
-   * finish, and its signal aborts within four seconds.
+   * Removes a task in any state, and frees its id. It takes the task's id, or its `key` from `tasks`, which is much
+   * faster than a generated id. Resolves to false if there is no such task. If the task runs, it cannot finish, and its
+   * signal aborts within four seconds.
+   * @throws InvalidArgumentError if a dead letter and a later task have the id.
    */
-  remove(id: string, options?: TxOptions): Promise<boolean>;
+  remove(idOrKey: string, options?: TxOptions): Promise<boolean>;
   /** Removes the tasks that are in one state when the call begins, as `remove` does. Resolves to their number. */
   clear(options: ClearOptions): Promise<number>;
   /** Makes a dead letter a ready task again, with all its attempts. Resolves to false if the letter is gone. */
@@ -164,7 +166,7 @@ export interface Counts {
 
 /** A task that has failed for good. */
 export interface DeadLetter<T> extends Pick<Task<T>, "data" | "id" | "attempt"> {
-  /** The letter's key in the store, for `Queue.retry`. */
+  /** The letter's key in the store, for `Queue.retry` or `Queue.remove`. */
   readonly key: string;
   /**
    * The error of the last attempt and its causes, as text of up to 1,000 characters. It is empty if the store had no
@@ -189,7 +191,7 @@ export interface ClearOptions extends CallOptions {
 
 /** A task, as `Queue.tasks` yields it. */
 export interface TaskInfo<T> extends Pick<Task<T>, "data" | "id" | "attempt" | "failures"> {
-  /** The task's key in the store. `Queue.retry` takes that of a dead letter. */
+  /** The task's key in the store. `Queue.remove` takes it, and `Queue.retry` that of a dead letter. */
   readonly key: string;
   readonly state: TaskStateName;
   /** When the task is or was due, or became a dead letter, in milliseconds since 1970. */

@@ -17,7 +17,7 @@ const MAX_BATCH = 3000;
 export function endingOf(context: QueueContext, { key, state }: TaskKey, record: IdRecord | undefined): IdWrite[] {
   const writes: IdWrite[] = [["delete", key]];
   if (record !== undefined) writes.push(endRecord(context, record, state.id));
-  if (state.attempt > 1) writes.push(["delete", context.keys.errors + state.unique]);
+  if (state.moves > 0) writes.push(["delete", context.keys.errors + state.unique]);
   return writes;
 }
 

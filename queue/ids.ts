@@ -12,7 +12,7 @@
 import type { Entry, TxnOp } from "../kvraft/internal.js";
 import { timeOfDay } from "../runtime/index.js";
 import type { QueueContext } from "./context.js";
-import { isUnmoved, stemOf, type TaskKey, type TaskState } from "./layout.js";
+import { isUnmoved, stemOf, uniqueOf, type TaskKey, type TaskState } from "./layout.js";
 
 const DAY_MS = 86_400_000;
 /** How long a record outlasts its task's due time. Each move renews it. */
@@ -52,6 +52,13 @@ export async function recordOf(context: QueueContext, task: TaskKey, read: ReadE
   if (isUnmoved(task)) return firstRecordOf(keys.prefixOf(key), state);
   const record = decodeRecord(context, await read(keys.ids + state.id));
   return record?.stem.endsWith(`-${state.unique}/`) === true ? record : undefined;
+}
+
+/** Whether the record of a task's id belongs to a later task. */
+export async function hasSuccessor(context: QueueContext, task: TaskKey, read: ReadEntry): Promise<boolean> {
+  if (isUnmoved(task)) return false;
+  const record = decodeRecord(context, await read(context.keys.ids + task.state.id));
+  return record !== undefined && uniqueOf(record.stem) !== task.state.unique;
 }
 
 /** Returns the write that points a record to a task with this state, below `prefix`. */

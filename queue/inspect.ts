@@ -154,7 +154,8 @@ async function* pagesOf(entries: AsyncIterable<Entry>): AsyncGenerator<Entry[]> 
     length += entry.value.length;
     if (page.length < PAGE_SIZE && length < PAGE_LENGTH) continue;
     yield page;
-    [page, length] = [[], 0];
+    page = [];
+    length = 0;
   }
   yield page;
 }
@@ -168,7 +169,7 @@ async function infoOf<T>(
 ): Promise<TaskInfo<T>> {
   const stored = stateOf(keys.prefixOf(key), key);
   const { json, error } = state === "dead" ? partsOfLetter(String(value)) : { json: String(value), error: "" };
-  const hasRecord = state !== "dead" && stored.attempt > 1;
+  const hasRecord = state !== "dead" && stored.moves > 0;
   return {
     key,
     id: idOf(stored),

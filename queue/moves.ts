@@ -39,7 +39,7 @@ export class Mover {
   async requeue(task: StoredTask, changes: Partial<TaskState>, error: string): Promise<boolean> {
     const { keys, runtime } = this.#context;
     const ownLane = keys.prefixOf(task.key);
-    const next = { ...changes, attempt: task.state.attempt + 1 };
+    const next = { attempt: task.state.attempt + 1, ...changes };
     const moved = movedTo(changes.timeMs === undefined ? ownLane : keys.lane("delayed"), task, next);
 
     const errorKey = keys.errors + task.state.unique;

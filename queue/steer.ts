@@ -8,7 +8,6 @@ import {
   CALL_OPTIONS,
   checkOptions,
   counted,
-  getOrMake,
   KvraftError,
   mustBe,
   timeOfDay,
@@ -16,17 +15,16 @@ import {
 } from "../runtime/index.js";
 import type { QueueContext } from "./context.js";
 import type { ClearOptions, TaskStateName, TxOptions } from "./contract.js";
-import { decodeRecord, putRecord, recordOf, type IdWrite, type ReadEntry } from "./ids.js";
+import { hasSuccessor, putRecord, recordOf, type IdWrite, type ReadEntry } from "./ids.js";
+import { Finder, taskOf } from "./finder.js";
 import { dueBoundOf, readWorkload } from "./inspect.js";
 import { FIRST_ATTEMPT, idOf, isTask, keyAt, movedTo, obeysPause, stateOf, timeOf, type TaskKey } from "./layout.js";
 import { partsOfLetter } from "./letters.js";
 import { checkId, checkState, checkTxOptions } from "./options.js";
-import { findTask, scanTasks } from "./scans.js";
+import { scanTasks } from "./scans.js";
 import { inTurn, writeThrough } from "./transactions.js";
 
 const CLEAR_BATCH = 1000;
-/** The keys of the tasks that each transaction has removed. A scan outside that transaction still finds them. */
-const removedKeys = new WeakMap<Transaction, Set<string>>();
 
 /** Runs `call` in the program's transaction, or else in one of its own. */
 function within<T>(
@@ -44,53 +42,27 @@ async function deletesOf(context: QueueContext, task: TaskKey, read: ReadEntry):
   const { keys } = context;
   const { key, state } = task;
   const deleted = [key];
-  if (state.attempt > 1) deleted.push(keys.errors + state.unique);
-  if ((await recordOf(context, task, read)) !== undefined) deleted.push(keys.ids + state.id);
+  if (state.moves > 0) deleted.push(keys.errors + state.unique);
+  if (state.id !== "" && !(await hasSuccessor(context, task, read))) deleted.push(keys.ids + state.id);
   return deleted.map((each) => ["delete", each]);
 }
 
-export async function remove(context: QueueContext, id: string, options: TxOptions = {}): Promise<boolean> {
-  checkId(id);
+export async function remove(context: QueueContext, idOrKey: string, options: TxOptions = {}): Promise<boolean> {
+  const { keys } = context;
+  const isKey = typeof idOrKey === "string" && isTask(keys.prefixOf(idOrKey), idOrKey);
+  if (!isKey) checkId(idOrKey);
   checkTxOptions("remove", options);
   const { tx: _, ...limits } = options;
-  return await within(context, options, context.keys.ids + id, async (tx) => {
-    const task = await locate(context, tx, id, limits);
+  const known = isKey ? taskOf(context, idOrKey) : undefined;
+
+  return await within(context, options, keys.ids + (known ? idOf(known.state) : idOrKey), async (tx) => {
+    const finder = new Finder(context, tx, limits);
+    const task = await (known ? finder.byKey(known) : finder.byId(idOrKey));
     if (task === undefined) return false;
-    getOrMake(removedKeys, tx, () => new Set()).add(task.key);
+    finder.noteRemoved(task);
     writeThrough(tx, await deletesOf(context, task, (key) => tx.entry(key)));
     return true;
   });
-}
-
-/** Finds the task with an id, and reads its key through `tx`, so that the commit fails if the task moves. */
-async function locate(
-  context: QueueContext,
-  tx: Transaction,
-  id: string,
-  call: CallOptions,
-): Promise<TaskKey | undefined> {
-  const { keys } = context;
-  const hasId = (key: string): boolean => {
-    if (!key.includes(id) || removedKeys.get(tx)?.has(key) === true) return false;
-    const prefix = keys.prefixOf(key);
-    return isTask(prefix, key) && idOf(stateOf(prefix, key)) === id;
-  };
-  const findThroughTx = async (prefix: string): Promise<TaskKey | undefined> => {
-    const { entries } = await tx.list(prefix, { keysOnly: true });
-    const key = entries.find((entry) => hasId(entry.key))?.key;
-    return key === undefined ? undefined : { key, state: stateOf(keys.prefixOf(key), key) };
-  };
-
-  const record = decodeRecord(context, await tx.entry(keys.ids + id));
-  const hinted = record && (await findThroughTx(record.stem));
-  if (hinted !== undefined) return hinted;
-
-  // A list of all tasks through `tx` would conflict with every worker, so this scan is outside the transaction.
-  const found = await findTask(context, [...keys.lanes, keys.dead], hasId, call);
-  if (found === undefined) return undefined;
-  if ((await tx.entry(found.key)) !== null) return found;
-  // The task has moved since the snapshot. These lists make the transaction run again.
-  return (await findThroughTx(keys.tasks)) ?? (await findThroughTx(keys.dead));
 }
 
 export async function clear(context: QueueContext, options: ClearOptions): Promise<number> {
@@ -99,7 +71,8 @@ export async function clear(context: QueueContext, options: ClearOptions): Promi
   checkState(state);
   const ranges = await rangesOf(context, state, call);
 
-  // A task that a worker returns gets a new key, which the next pass finds.
+  // A ready task that a worker returns gets a new key, which the next pass finds. The other states get one pass,
+  // because workers keep filling them with tasks that were ready.
   let total = 0;
   for (let isEmpty = false; !isEmpty;) {
     isEmpty = true;
@@ -109,8 +82,7 @@ export async function clear(context: QueueContext, options: ClearOptions): Promi
       for await (const { key } of scanTasks(context, prefix, { ...call, ...bounds, keysOnly: true })) {
         if (running.has(key) !== (state === "running")) continue;
         batch.push({ key, state: stateOf(prefix, key) });
-        // Workers would refill their slots with ready tasks for as long as running ones are cleared.
-        isEmpty = state === "running";
+        isEmpty = state !== "ready";
         if (batch.length === CLEAR_BATCH) total += await deleteTasks(context, batch.splice(0), call);
       }
       total += await deleteTasks(context, batch, call);

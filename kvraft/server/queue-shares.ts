@@ -5,7 +5,8 @@
 //
 //     a claim, or a move that grows nothing    all of the reserve, because it needs no room for long
 //     a move to a longer key                   `longerKey`
-//     the text of an error, or a `finish`      `finish`
+//     a program's writes in a `finish`         `finish`
+//     the text of an error                     `errorText`
 
 import { isWorkerLeaseId } from "../client/ids.js";
 import { stepsIn } from "../command-table.js";
@@ -60,9 +61,11 @@ function shareAfterDelete(step: TransactionOp, deleted: string): number {
   const { unique, id } = identityOf(deleted);
   // The record of the task's id is replaced by one that is no longer.
   if (key === `${queue.slice(0, -2)}${QueuePart.ids}${id}`) return ReserveShare.job;
+  if (isInPart(key, QueuePart.errors)) return ReserveShare.errorText;
   const isMove = isTask(key) && identityOf(key).unique === unique;
   const value = step[PutAt.value];
+  if (!isMove || typeof value !== "string") return ReserveShare.finish;
   // A dead letter has its error behind a line break.
-  if (!isMove || typeof value !== "string" || value.includes("\n")) return ReserveShare.finish;
+  if (value.includes("\n")) return ReserveShare.errorText;
   return key.length > deleted.length ? ReserveShare.longerKey : ReserveShare.job;
 }

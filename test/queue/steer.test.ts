@@ -111,6 +111,48 @@ describe("remove", () => {
     }),
   );
 
+  test("it frees the slot of a handler that hangs in the body of its finish", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      spawn(({ data, finish }) => data === "next" || finish(forever));
+      for (const id of ["hangs", "next"]) await queue.add(id, { id });
+      await sleep(1000);
+      await queue.remove("hangs");
+      await sleep(5000);
+      expect(await queue.counts()).toEqual(EMPTY);
+    }));
+
+  test("it takes a key, also of a task that has moved since", () =>
+    queueStory(async ({ queue, spawn, sleep }) => {
+      for (const data of ["stays", "moves", "kept"]) await queue.add(data);
+      const [stays, moves] = await tasksOf(queue);
+      expect([await queue.remove(stays.key), await queue.remove(stays.key)]).toEqual([true, false]);
+      spawn(() => Promise.reject(new Error("no")), { backoffMs: 600_000 });
+      await sleep(1000);
+      expect([await queue.remove(moves.key), await dataOf(queue)]).toEqual([true, ["kept"]]);
+    }));
+
+  test("it refuses an id that a dead letter and a later task have, and takes the letter's key", () =>
+    queueStory(async ({ kv, queue }) => {
+      const key = `${NAME}/.dead/00000000000001-old/1.1.1.0.0/a`;
+      await kv.put(key, '"letter"');
+      await queue.add("task", { id: "a" });
+      await expect(queue.remove("a")).rejects.toThrow(key);
+      expect([await queue.remove(key), await dataOf(queue), await queue.add(1, { id: "a" })]).toEqual([
+        true,
+        ["task"],
+        false,
+      ]);
+      expect(await queue.remove("a")).toBe(true);
+    }));
+
+  test("it frees the id of a task that 0.14.0 has added", () =>
+    queueStory(async ({ kv, queue }) => {
+      await kv.put(`${NAME}/.tasks/ready/00000000000001-old/0.1.0.0.0/a`, "1");
+      await kv.put(`${NAME}/.ids/a`, "", { ttlMs: 86_400_000 });
+      const reschedule = async (tx) => [await queue.remove("a", { tx }), await queue.add(2, { id: "a", tx })];
+      expect([await kv.transaction(reschedule), await dataOf(queue)]).toEqual([[true, true], [2]]);
+    }));
+
   test("a handler that goes on after its finish is not taken for a removed one", () =>
     queueStory(async ({ queue, spawn, sleep }) => {
       let signal;
@@ -175,6 +217,17 @@ describe("clear", () => {
       expect(await queue.add("again", { id: state })).toBe(true);
     }),
   );
+
+  test("of the delayed tasks it spares the ready ones that fail meanwhile", () =>
+    queueStory(async ({ kv, queue, spawn, sleep }) => {
+      await queue.add("reminder", { delayMs: 3_600_000 });
+      await kv.transaction((tx) => Promise.all(range(500).map((n) => queue.add(n, { tx }))));
+      spawn(() => sleep(50).then(() => Promise.reject(new Error("down"))), { concurrency: 8, backoffMs: 60_000 });
+      await sleep(500);
+      const { delayed } = await queue.counts();
+      expect(await queue.clear({ state: "delayed" })).toBeLessThanOrEqual(delayed + 16);
+      expect((await queue.counts()).ready).toBeGreaterThan(300);
+    }));
 
   test("beside busy workers and a flood, it ends, and each earlier task has run or is removed", () =>
     queueStory(async ({ kv, queue, spawn, sleep }) => {

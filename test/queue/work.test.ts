@@ -2,11 +2,11 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { incrementOnCommit } from "../../kvraft/index.js";
-import { openQueue, TaskError } from "../../queue/index.js";
-import { realRuntime } from "../../runtime/index.js";
+import { openQueue, TaskError, type Worker } from "../../queue/index.js";
+import { KvraftError, realRuntime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
 import { expectWarnings } from "../harness/warnings.js";
 import {
@@ -299,6 +299,36 @@ describe("failures", { tags: "slow" }, () => {
       expect(await tasksOf(queue)).toMatchObject([{ failures: 1, error: expect.stringContaining("taskTimeoutMs") }]);
     }),
   );
+
+  test("a time limit ends with the Clerk", async () => {
+    vi.useFakeTimers();
+    onTestFinished(() => void vi.useRealTimers());
+    const kv = await openStore();
+    const queue = openQueue(kv, NAME);
+    await queue.add(1);
+    const worker = await new Promise<Worker>((onStart) => {
+      const started = queue.work(() => new Promise(() => onStart(started)), { taskTimeoutMs: 60_000 });
+    });
+    await kv.close();
+    await worker.close();
+    expect(vi.getTimerCount()).toBe(0);
+  });
+
+  test("retries for a full store count as neither failures nor interruptions", () =>
+    queueStory(async ({ queue, sleep }) => {
+      let runs = 0;
+      const worker = queue.work(
+        () => (++runs > 4 ? forever() : Promise.reject(new KvraftError("STORE_FULL", "full"))),
+        QUIET,
+      );
+      await queue.add(1);
+      await sleep(15_000);
+      await worker.close({ timeoutMs: 0 }).catch(() => {});
+      const attempts = [];
+      queue.work(({ attempt, failures }) => attempts.push([attempt, failures]));
+      await sleep(2000);
+      expect([runs, attempts]).toEqual([5, [[2, 0]]]);
+    }));
 
   test("a generator is refused as a handler, and a task whose handler returns one is not dropped", () =>
     queueStory(async ({ queue, spawn, sleep }) => {

@@ -10,7 +10,7 @@ import configuredDriver, { kvraftDriver } from "../../adapters/unstorage.js";
 import * as kv from "../../kvraft/index.js";
 import { Network, Server } from "../../labrpc/index.js";
 import * as paxos from "../../paxos/index.js";
-import { openQueue, TaskError } from "../../queue/index.js";
+import { openQueue } from "../../queue/index.js";
 import { makeRaft, Persister } from "../../raft/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
@@ -158,7 +158,6 @@ export const TABLE: Record<string, Row> = {
     resume: [],
     work: [nothing],
   }),
-  "new TaskError": () => (options) => new TaskError("no", options),
   ...methods("Task", task, { finish: [nothing] }),
   startKVServer: withRequired(ofServer, (options) => kv.startKVServer(options)),
 

@@ -107,6 +107,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "tools/demo": ["runtime", "service", "sim", "tools/sweep", "tools/visualizer"],
   "tools/cli": [
+    "queue",
     "runtime",
     "labrpc",
     "transport",

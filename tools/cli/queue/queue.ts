@@ -30,13 +30,13 @@ const queueFlags = {
 };
 
 const FOOTER = `
-  kvraft queue [list] [PREFIX]      the queues, their counts, and how long the oldest ready task has waited
-  kvraft queue status NAME          one queue and its workers
-  kvraft queue tasks NAME           its tasks: running, ready, delayed, and then dead
-  kvraft queue remove NAME ID       remove a task in any state; a running one is aborted
-  kvraft queue clear NAME --state S remove all tasks in one state
-  kvraft queue retry NAME ID        make a dead letter ready again
-  kvraft queue pause NAME           start no further task, until "kvraft queue resume NAME"
+  kvraft queue [list] [PREFIX]            the queues, their counts, and the wait of the oldest ready task
+  kvraft queue status NAME                one queue and its workers
+  kvraft queue tasks NAME                 its tasks: running, ready, delayed, and then dead
+  kvraft queue remove NAME ID             remove a task in any state; a running one is aborted
+  kvraft queue clear NAME --state ready   remove all tasks in one state
+  kvraft queue retry NAME ID              make a dead letter ready again
+  kvraft queue pause NAME                 start no further task, until "kvraft queue resume NAME"
 `;
 
 /** A key of a queue has one of these parts behind the queue's name. */

@@ -7,7 +7,7 @@ import { durationCell, nameCell } from "../survey/cells.js";
 import { table } from "../table.js";
 
 /** --json has the whole of a task's data and error. */
-const MAX_DATA_LENGTH = 40;
+const MAX_DATA_LENGTH = 80;
 const MAX_ERROR_LENGTH = 200;
 
 export interface QueueSummary extends Counts, QueueStatus {
