@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { makeClerk, startKVServer } from "../../kvraft/index.js";
 import { Network, Server } from "../../labrpc/index.js";
@@ -6,6 +6,7 @@ import { Persister } from "../../raft/index.js";
 import { checkLinearizable, HistoryRecorder, simulate, toJsonLines, type HistoryEvent } from "../../sim/internal.js";
 import { readEntries } from "../../tools/cli/history/entries.js";
 import { judge } from "../../tools/cli/history/judge.js";
+import { kvraft, type Outcome } from "../harness/process/command-line.js";
 import { SEED } from "../harness/runner/depth.js";
 
 type Call = [f: HistoryEvent["f"], input?: HistoryEvent["value"], output?: HistoryEvent["value"], revision?: number];
@@ -93,14 +94,28 @@ test.each(["kvraft", "jepsen"] as const)("kvraft check suggests and takes the fl
   expect(judge(file, { ...options, missingAsEmpty: true }).verdict).toBe("linearizable");
 });
 
-test("kvraft check needs no flag for the Clerk's gets, and an ignored get of null still counts as one", async () => {
-  const verdictOf = async (history: HistoryEvent[], ignoreNilReads: boolean) => {
-    const file = await readEntries(Buffer.from(toJsonLines(history)), () => {});
-    const flags = { format: undefined, initial: undefined, ignoreNilReads, missingAsEmpty: false };
-    return judge(file, { ...flags, limits: () => ({}) }).verdict;
-  };
-  expect(await verdictOf(inSequence(get(""), put("a"), get("a")), false)).toBe("linearizable");
-  expect(await verdictOf(inSequence(get(null), get("")), true)).toBe("not-linearizable");
+describe("kvraft check", () => {
+  const ofClerk = inSequence(get(""), put("a"), get("a"));
+  const withNull = inSequence(get(null), get(""));
+  const check = (history: HistoryEvent[], ...flags: string[]): Promise<Outcome> =>
+    kvraft(["check", "-", ...flags], {}, { input: new TextEncoder().encode(toJsonLines(history)) });
+
+  test.each([
+    { name: "the Clerk's gets", history: ofClerk, flags: [], code: 0 },
+    { name: "the Clerk's gets", history: ofClerk, flags: ["--no-missing-as-empty"], code: 1 },
+    { name: "the Clerk's gets", history: ofClerk, flags: ["--ignore-nil-reads"], code: 0 },
+    { name: "a get of null", history: withNull, flags: [], code: 1 },
+    { name: "a get of null", history: withNull, flags: ["--missing-as-empty"], code: 0 },
+    { name: "a get of null", history: withNull, flags: ["--ignore-nil-reads"], code: 1 },
+    { name: "a get of null", history: withNull, flags: ["--ignore-nil-reads", "--missing-as-empty"], code: 0 },
+  ])("exits with $code for $name and the flags $flags", async ({ history, flags, code }) => {
+    expect(await check(history, ...flags)).toMatchObject({ code, err: "" });
+  });
+
+  test("refuses --missing-as-empty together with its negation", async () => {
+    const outcome = await check(ofClerk, "--missing-as-empty", "--no-missing-as-empty");
+    expect(outcome).toMatchObject({ code: 2, err: expect.stringContaining("pass only one") });
+  });
 });
 
 test("a harness may record the Clerk's gets as they are", () =>

@@ -4,7 +4,7 @@
 import { JsonError, parseJson, TOO_DEEP } from "../../../runtime/input/json.js";
 import { checkLinearizable, HistoryError } from "../../../sim/internal.js";
 import type { CheckOptions, CheckResult, HistoryEvent } from "../../../sim/internal.js";
-import type { HistoryFile } from "./entries.js";
+import type { Entry, HistoryFile } from "./entries.js";
 import { fromJepsen, isJepsen, missingValueWarning } from "./jepsen.js";
 
 /** The flags of `kvraft check` that affect the verdict. */
@@ -12,7 +12,8 @@ export interface JudgeOptions {
   readonly format: "kvraft" | "jepsen" | undefined;
   readonly initial: string | undefined;
   readonly ignoreNilReads: boolean;
-  readonly missingAsEmpty?: boolean;
+  /** Whether a get may return "" for a missing key. If undefined, the history and its format decide. */
+  readonly missingAsEmpty?: boolean | undefined;
   /** Returns the limits of the search. It is called when the search starts, because the time before that counts too. */
   readonly limits: () => CheckOptions;
 }
@@ -33,17 +34,20 @@ export function judge(file: HistoryFile, options: JudgeOptions): Judgement {
 
 function judgeOwn(
   { entries }: HistoryFile,
-  { initial, ignoreNilReads, missingAsEmpty = false, limits }: JudgeOptions,
+  { initial, ignoreNilReads, missingAsEmpty, limits }: JudgeOptions,
 ): Judgement {
-  const events = entries.map(({ event }) => {
-    const isIgnored = ignoreNilReads && event["f"] === "get" && event["type"] === "ok" && event["value"] === null;
-    return (isIgnored ? { ...event, type: "fail", revision: undefined } : event) as unknown as HistoryEvent;
+  const isIgnored = ({ event }: Entry): boolean =>
+    ignoreNilReads && event["f"] === "get" && event["type"] === "ok" && event["value"] === null;
+  const events = entries.map((entry) => {
+    const { event } = entry;
+    return (isIgnored(entry) ? { ...event, type: "fail", revision: undefined } : event) as unknown as HistoryEvent;
   });
   const parsed = parseValue(initial) ?? null;
   const initialValue = parsed === null || typeof parsed === "string" ? parsed : (initial as string);
   const lines = entries.map(({ line }) => line);
   // The checker takes a get of null as proof that "" means "empty", but it does not see the ignored gets.
-  const emptyGets = missingAsEmpty || ignoreNilReads ? { missingAsEmpty } : {};
+  const choice = missingAsEmpty ?? (entries.some(isIgnored) ? false : undefined);
+  const emptyGets = choice === undefined ? {} : { missingAsEmpty: choice };
   const result = check(events, lines, { ...limits(), ...emptyGets, initialValue });
   if (result.warning !== undefined) return { ...result, notes: [result.warning] };
   if (!result.counterexample?.some(({ f, type }) => f === "cas" && type === "fail")) return result;
