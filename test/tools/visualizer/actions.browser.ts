@@ -32,6 +32,20 @@ async function actionsOf(page: Page): Promise<string[]> {
   return JSON.parse(atob(packed)).map(([, action]) => action.type);
 }
 
+/** Keeps simulations from finishing until the returned function is called. They yield through `setTimeout`. */
+async function holdSimulation(page: Page): Promise<() => Promise<void>> {
+  const release = await page.evaluateHandle(() => {
+    const real = window.setTimeout;
+    const held: (() => void)[] = [];
+    Object.assign(window, { setTimeout: (run: () => void, ms: number) => (ms === 0 ? held.push(run) : real(run, ms)) });
+    return () => {
+      window.setTimeout = real;
+      for (const run of held) run();
+    };
+  });
+  return () => release.evaluate((run) => run());
+}
+
 test("a request leaves at the time on the clock, although nothing has happened for seconds", async () => {
   const { page } = await chromium.open(html, "#lesson=moving-shard&ms=9000&guide=off");
   await server(page, /^S0, /).waitFor();
@@ -67,16 +81,7 @@ test("an outage stays in the past when the user ends it, also after a reload", a
 test("until the changed run is ready, the clock stands, the page says so, and a second Ask is ignored", async () => {
   const { page } = await chromium.open(html, "#servers=3&seed=1");
   await server(page, /^Pause$/).waitFor();
-  // The simulation yields to the page through `setTimeout`, so it cannot finish until `release` is called.
-  const release = await page.evaluateHandle(() => {
-    const real = window.setTimeout;
-    const held: (() => void)[] = [];
-    Object.assign(window, { setTimeout: (run: () => void, ms: number) => (ms === 0 ? held.push(run) : real(run, ms)) });
-    return () => {
-      window.setTimeout = real;
-      for (const run of held) run();
-    };
-  });
+  const release = await holdSimulation(page);
   const ask = page.getByRole("button", { name: "Ask", exact: true });
   await ask.dispatchEvent("click");
   await drawn(page);
@@ -90,10 +95,39 @@ test("until the changed run is ready, the clock stands, the page says so, and a 
   await drawn(page);
   expect(await page.getByLabel("Time", { exact: true }).inputValue()).toBe(askedAt);
 
-  await release.evaluate((run) => run());
+  await release();
   await server(page, /^S1, down/).waitFor();
   await press(page, "s");
   expect(await actionsOf(page)).toEqual(["operation", "crash"]);
+});
+
+test("an Ask is taken while another change is being simulated, unless it repeats that change", async () => {
+  const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+  await server(page, /^S1, /).waitFor();
+  const release = await holdSimulation(page);
+  await choose(page, /^S1, /, "Crash");
+  for (const value of ["a", "b", "a"]) {
+    await page.getByLabel("Value").fill(value);
+    await page.getByRole("button", { name: "Ask", exact: true }).click();
+  }
+  await release();
+  await server(page, /^S1, down/).waitFor();
+  await press(page, "s");
+  expect(await actionsOf(page)).toEqual(["crash", "operation", "operation"]);
+});
+
+test("Ask is disabled until a newly opened run is ready", async () => {
+  const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+  await server(page, /^S1, /).waitFor();
+  const ask = page.getByRole("button", { name: "Ask", exact: true });
+  const release = await holdSimulation(page);
+  await press(page, "n");
+  await drawn(page);
+  expect(await ask.isDisabled()).toBe(true);
+  await release();
+  await ask.click();
+  await expect.poll(() => hashOf(page)).toContain("do=");
+  expect(await actionsOf(page)).toEqual(["operation"]);
 });
 
 test("Undo brings back the lesson that an action has ended, but not one that the user has closed", async () => {

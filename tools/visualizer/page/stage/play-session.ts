@@ -41,6 +41,13 @@ export class PlaySession {
     return this.interventions !== this.#recorded;
   }
 
+  /** Whether an equal action is among the changes that are still being simulated. */
+  isPending(action: Action): boolean {
+    const recorded = new Set(this.#recorded.map((each) => each.action));
+    const text = JSON.stringify(action);
+    return this.interventions.some((each) => !recorded.has(each.action) && JSON.stringify(each.action) === text);
+  }
+
   /**
    * Starts over with a source. Returns null if another one was opened in the meantime.
    * @throws InvalidArgumentError if the source cannot be simulated

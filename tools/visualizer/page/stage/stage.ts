@@ -47,6 +47,7 @@ export class Stage {
   readonly #panel = new Panel();
   readonly #menu: Menu;
   readonly #scrubber = byId("stage-scrubber") as HTMLInputElement;
+  readonly #askButton = byId("stage-ask").querySelector("button") as HTMLButtonElement;
   readonly #narration = byId("narration");
   readonly #help = byId("stage-help") as HTMLDialogElement;
   readonly #lessonList = byId("stage-lessons") as HTMLDialogElement;
@@ -75,7 +76,7 @@ export class Stage {
     const countClients = (): number => this.#session.recording?.plan.clients.length ?? 0;
     listenToOperationForm((operation) => {
       // A second click, before the first has had its effect, must not write twice.
-      if (!this.#session.isChanging) void this.#act([operation], null);
+      if (!this.#session.isPending(operation)) void this.#act([operation], null);
     }, countClients);
     this.#player.stops = () => this.#guide?.stops ?? [];
     this.#player.nextStop = () => this.#guide?.nextStop ?? null;
@@ -362,6 +363,8 @@ export class Stage {
   readonly #frame = (nowMs: number): void => {
     requestAnimationFrame(this.#frame);
     const { recording } = this.#session;
+    // While a run is being opened, it has no moment at which a request could be sent.
+    this.#askButton.disabled = recording === null;
     if (recording === null || this.#root.hidden) return;
     // The old run must not play on past a change.
     const wasPlaying = this.#player.isPlaying && !this.#session.isChanging;
