@@ -128,4 +128,7 @@ test("a lesson's question can be shared from a phone", async () => {
   // A hit test skips an element that ignores the pointer.
   await page.addStyleTag({ content: "#toast { pointer-events: auto }" });
   expect(await isOnScreen(page.locator("#toast"))).toBe(true);
+  const toast = (await page.locator("#toast").boundingBox())!;
+  const lesson = (await page.locator("#stage-lesson").boundingBox())!;
+  expect(toast.y + toast.height, "the message is above the lesson").toBeLessThan(lesson.y);
 });

@@ -186,6 +186,20 @@ describe("the live visualizer", () => {
     expect(errors).toEqual([]);
   });
 
+  test("stepping leads past a lesson's last caption to the Ask form, and back", async () => {
+    const { page } = await chromium.open(html, "#lesson=first-election&ms=0");
+    const lesson = page.locator("#stage-lesson");
+    const last = lesson.getByText(readLesson("first-election").steps.at(-1)!.caption);
+    await lesson.waitFor();
+    while (!(await last.isVisible())) await press(page, "ArrowRight");
+    // Narrated events can share the last caption's time.
+    for (let i = 0; i < 10 && (await last.isVisible()); i++) await press(page, "ArrowRight");
+    expect(await lesson.innerText()).toContain("try it yourself");
+    expect(await page.locator("#stage-ask").isVisible()).toBe(true);
+    await press(page, "ArrowLeft");
+    expect(await last.isVisible()).toBe(true);
+  });
+
   test("a sharded lesson shows the groups and their messages, and goes on when the user crashes a group", async () => {
     const { page, errors } = await chromium.open(html, "#lesson=moving-shard&ms=1000");
     await server(page, /^S1, group, shard serving, epoch 1, x=ab/).waitFor();

@@ -9,6 +9,8 @@ const FIRST_SPEED = 2;
 const LONGEST_FRAME_MS = 100;
 /** With reduced motion, the player shows one event after another, each for this long. */
 const STILL_MS = 2500;
+/** How far a step leads past the last stop if nothing is narrated after it. */
+const PAST_STOP_MS = 1;
 
 export function speedText(speed: number): string {
   if (speed === 1) return "real time";
@@ -59,13 +61,21 @@ export class Player {
     this.#speed = Math.max(0, Math.min(SPEEDS.length - 1, this.#speed + by));
   }
 
-  /** Moves to the next or previous narrated event or stop. Returns false if there is none. */
+  /**
+   * Moves to the next or previous narrated event or stop, or just past the last stop. Returns false if it cannot move.
+   */
   step(recording: Recording, direction: 1 | -1): boolean {
     const now = this.eventIn(recording);
     const stops = this.stops();
     const places = [...stops, ...recording.story].toSorted((a, b) => a.event - b.event);
-    const to = direction > 0 ? places.find(({ event }) => event > now) : places.findLast(({ event }) => event < now);
-    if (to === undefined) return false;
+    // Just past a stop, the stop's event can still be the current one.
+    const isBehind = (place: Stop): boolean => place.event < now || (stops.includes(place) && place.ms < this.ms);
+    const to = direction > 0 ? places.find(({ event }) => event > now) : places.findLast(isBehind);
+    if (to === undefined) {
+      const isAtLastStop = direction > 0 && stops.at(-1)?.ms === this.ms;
+      if (isAtLastStop) this.goTo(this.ms + PAST_STOP_MS);
+      return isAtLastStop;
+    }
     this.goTo(to.ms, to.event);
     if (stops.some(({ event }) => event === to.event)) this.onStop(to);
     return true;
