@@ -1,5 +1,5 @@
 // @module-tag slow
-// In a fresh clone, a lab spends most of its time on loading modules. These tests count those of a run that passes.
+// In a fresh clone, a lab spends most of its time on loading modules. These tests list those that a run loads.
 
 import { execFileSync } from "node:child_process";
 
@@ -7,8 +7,10 @@ import { expect, test } from "vitest";
 
 import { ROOT } from "../harness/documents.js";
 
-/** Runs one test of a lab, and returns its lines of output and the modules that vitest has loaded for it. */
-function run(file: string, title: string): { output: string; modules: string[] } {
+/**
+ * Runs one test as `vitest ARGS` would, and returns its lines of output and the modules that vitest has loaded for it.
+ */
+function run(file: string, title: string, args = ["-t", "2A/2B/3A"]): { output: string; modules: string[] } {
   const script = `
     import { startVitest } from "vitest/node";
     const options = { watch: false, testNamePattern: "${title}", reporters: [{}] };
@@ -16,7 +18,7 @@ function run(file: string, title: string): { output: string; modules: string[] }
     const { idToModuleMap } = vitest.getRootProject().vite.environments.ssr.moduleGraph;
     const loaded = [...idToModuleMap.values()].filter(({ transformResult }) => transformResult !== null);
     console.log(JSON.stringify(loaded.map(({ url }) => url.slice(1))));`;
-  const output = execFileSync(process.execPath, ["--input-type=module", "--eval", script, "vitest", "-t", "2A/2B/3A"], {
+  const output = execFileSync(process.execPath, ["--input-type=module", "--eval", script, "vitest", ...args], {
     cwd: ROOT,
     encoding: "utf8",
   });
@@ -35,4 +37,11 @@ test.each([
   expect(modules).toContain(subject);
   expect(modules.filter((path) => IN_NO_LAB.test(path))).toEqual([]);
   expect(modules.length).toBeLessThanOrEqual(limit);
+});
+
+test("a failure's report loads the visualizer only if it writes a page", () => {
+  const file = "test/tools/labs/failure.test.ts";
+  const { modules } = run(file, "without a journal", [file]);
+  expect(modules).toContain("tools/labs/student/failure.ts");
+  expect(modules.filter((path) => path.startsWith("tools/visualizer/"))).toEqual([]);
 });

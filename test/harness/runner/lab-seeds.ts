@@ -76,11 +76,11 @@ export async function runSeeds(
       explainedFiles.add(file);
       if (!recordsAtOnce) await Promise.allSettled([run(true)]);
       unwatch();
-      // The report and its page need most of the project, so a run that passes does not load them.
+      // The report needs many modules, so a run that passes does not load it.
       const { causeOf, reportOf } = await import("../../../tools/labs/student/failure.js");
       if (recorded?.journal) (await import("./compiled.js")).ensurePageIsBuilt();
       const failure = { title: name, seed, error, journal: recorded?.journal ?? null };
-      print([...heading, ...reportOf(failure, replay, PAGE_FOLDER)]);
+      print([...heading, ...(await reportOf(failure, replay, PAGE_FOLDER))]);
       onRecap?.(recapOf(name, [messageOf(error), ...causeOf(failure), ...placeOf(exceptionOf(error))], replay));
     } finally {
       unwatch();

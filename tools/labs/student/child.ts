@@ -167,7 +167,7 @@ class Tester {
   }
 
   /** The first failure is explained in full; the others often have the same reason. */
-  #tellFailure(failure: Failure, { isRule }: LabTest): void {
+  async #tellFailure(failure: Failure, { isRule }: LabTest): Promise<void> {
     const { title, seed, error } = failure;
     const message = messageOf(error);
     this.#send({ type: "result", result: { title, status: "failed", message, seed } });
@@ -176,7 +176,7 @@ class Tester {
     this.#print([...(isRule ? [`Test: ${title} ...`] : []), `  ... FAILED: ${message}`]);
     if (this.#isExplained) return this.#print([`  Explain it: ${replayOf(failure, this.#order)}`]);
     this.#isExplained = true;
-    const report = reportOf(failure, replayOf(failure, this.#order), this.#order.folder);
+    const report = await reportOf(failure, replayOf(failure, this.#order), this.#order.folder);
     this.#send({ type: "report", text: `${report.join("\n")}\n`, cause: causeOf(failure) });
   }
 

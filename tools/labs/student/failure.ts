@@ -3,9 +3,7 @@
 import { join } from "node:path";
 
 import { shellWord } from "../../../runtime/index.js";
-import { writeInspector } from "../../visualizer/index.js";
 import type { Journal } from "../journal/journal.js";
-import { recordOf } from "../reports/recording.js";
 import { explain, gistOf, messageOf } from "../report.js";
 import { placesOf } from "./evaluate.js";
 import type { Job } from "./job.js";
@@ -27,12 +25,12 @@ export function replayOf({ title, seed }: Pick<Failure, "title" | "seed">, { fil
  * Explains a failure in full, and writes its page into `folder`. `replay` is the command that repeats the run.
  * It never throws, because the verdict is already given.
  */
-export function reportOf(failure: Failure, replay: string, folder: string | null): string[] {
+export async function reportOf(failure: Failure, replay: string, folder: string | null): Promise<string[]> {
   const { error, journal } = failure;
   return [
     ...attempt("explanation", () => explain(error, placesOf(error), journal)),
     "",
-    ...attempt("page", () => writePage(failure, replay, folder)),
+    ...(await writePage(failure, replay, folder).catch((cause: unknown) => missing("page", cause))),
     `  Run this test alone: ${replay}`,
     "",
   ];
@@ -47,13 +45,20 @@ function attempt(what: string, linesOf: () => string[]): string[] {
   try {
     return linesOf();
   } catch (error) {
-    return [`  There is no ${what} of this run: ${messageOf(error)}`];
+    return missing(what, error);
   }
 }
 
-function writePage(failure: Failure, replay: string, folder: string | null): string[] {
+function missing(what: string, error: unknown): string[] {
+  return [`  There is no ${what} of this run: ${messageOf(error)}`];
+}
+
+async function writePage(failure: Failure, replay: string, folder: string | null): Promise<string[]> {
   const { title, seed, error, journal } = failure;
   if (journal === null || folder === null) return [];
+  // The visualizer takes seconds to load under vitest, and a rule test's failure has no page.
+  const { writeInspector } = await import("../../visualizer/index.js");
+  const { recordOf } = await import("../reports/recording.js");
   const page = join(folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
   writeInspector(page, recordOf(journal, { title, seed, replay, text: messageOf(error), error }));
   return [`  See the whole run in a browser: ${page}`];
