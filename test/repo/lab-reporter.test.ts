@@ -33,6 +33,10 @@ test("in a terminal, labs print only Raft's lines, end on the totals, and list n
   for (const { title } of suite2A.tests) expect(output.split(`Test: ${title} ...`)).toHaveLength(2);
 });
 
+test("a lab without Raft heads its table with its label", () => {
+  expect(outputOf([], "-t", "kvsrv").match(/^\w+(?= +seconds)/gm)).toEqual(["kvsrv"]);
+});
+
 test("in a terminal, --reporter wins", () => {
   const output = outputOf(AS_TERMINAL, "-t", "2A", "--reporter", "verbose");
   expect(output).toContain("✓ test/2a.test.ts > initial election (2A)");

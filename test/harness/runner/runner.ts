@@ -5,7 +5,7 @@ import { afterAll, inject, test } from "vitest";
 import { columnHeading } from "../../../tools/labs/run.js";
 import { PAPER_RAFT } from "../../../tools/labs/shipped/paper-raft.js";
 import { titleFor, type Subject } from "../../../tools/labs/subject.js";
-import { concerns, type Suite } from "../../../tools/labs/test.js";
+import { concerns, type Part, type Suite } from "../../../tools/labs/test.js";
 import { isDebugged } from "../../../tools/timeout/index.js";
 import { adaptedFor } from "../labs/paper-messages.js";
 import { loadSolution } from "../labs/solutions.js";
@@ -21,6 +21,9 @@ const heldLines: string[] = [];
 function printHeldLines(): void {
   if (heldLines.length > 0) print(heldLines.splice(0));
 }
+
+/** These labs have a single server, and so neither Raft nor Paxos. */
+const WITHOUT_LOG: ReadonlySet<Part> = new Set(["kvsrv", "lock"]);
 
 type Tests = Pick<Suite, "part" | "tests">;
 
@@ -43,7 +46,7 @@ export function runSuite({ part, tests }: Tests, subject?: Subject, tags: string
       const lines = await runSeeds(labTest, tested, file, (recap) => {
         task.meta.labRecap = recap;
       });
-      const heading = hasHeading ? [] : ["", columnHeading(log.name)];
+      const heading = hasHeading ? [] : ["", columnHeading(WITHOUT_LOG.has(part) ? part : log.name)];
       heldLines.push(...heading, ...lines);
       if (showsProgress) printHeldLines();
       if (inject("reportsLabLines")) task.meta.labLines = heldLines.splice(0);
