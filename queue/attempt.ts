@@ -129,7 +129,7 @@ export class Attempt {
     let outcome: Outcome;
     try {
       const result = await this.#context.callHandler(this.#newTask());
-      if (types.isGeneratorObject(result)) throw generatorError();
+      if (typeof result === "object" && types.isGeneratorObject(result)) throw generatorError();
       outcome = this.#hasSeenAbort ? STOPPED : DONE;
     } catch (error) {
       outcome = { kind: "failed", error };

@@ -70,5 +70,6 @@ function rejectingSurplus<Args extends unknown[], R>(
   method: (...args: Args) => Promise<R>,
 ): (...args: Args) => Promise<R> {
   const checked = refusingSurplus(name, method);
-  return async (...args) => await checked(...args);
+  const rejecting = async (...args: Args): Promise<R> => await checked(...args);
+  return (...args) => (args.length > method.length ? rejecting(...args) : method(...args));
 }

@@ -14,7 +14,9 @@ import { Shift } from "./shift.js";
  * Each call gets a resource of its own, because before Node 24 `enterWith` would change a shared one for later calls.
  */
 function inContextOfCaller(handler: WorkSettings["handler"]): WorkSettings["handler"] {
-  return AsyncResource.bind((task) => new AsyncResource("kvraft.task").runInAsyncScope(handler, undefined, task));
+  const caller = new AsyncResource("kvraft.worker");
+  const newResource = (): AsyncResource => new AsyncResource("kvraft.task");
+  return (task) => caller.runInAsyncScope(newResource).runInAsyncScope(handler, undefined, task);
 }
 
 export class QueueWorker implements Worker {
