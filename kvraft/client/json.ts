@@ -57,7 +57,8 @@ function refuseLoss(_key: string, value: unknown): unknown {
   if (!hasHiddenContents(value, type)) return value;
   if (Object.hasOwn(LOSSES, type)) throw new TypeError(LOSSES[type]);
 
-  const advice = "entries" in value ? ", so use Object.fromEntries(value)" : ", unless you give it a toJSON";
+  const advice =
+    "entries" in value ? ", so use Object.fromEntries(value)" : ", so copy its contents into a plain object";
   throw new TypeError(`an object of type ${type} would become {}${advice}`);
 }
 

@@ -30,7 +30,7 @@ test(
       [{ query: new URLSearchParams("a=b") }, "URLSearchParams would become {}"],
       [/x/, "RegExp would become {}"],
       [Object.assign(new AggregateError([withCode]), { code: "ECONNREFUSED" }), "or causes"],
-      [new Intl.Locale("de"), "Intl.Locale would become {}, unless you give it a toJSON"],
+      [new Intl.Locale("de"), "Intl.Locale would become {}, so copy its contents"],
       [new Error(), "an Error would lose its name"],
       [new Set([1]).values(), "Set Iterator would become {}"],
       [Promise.resolve(), "await it"],
