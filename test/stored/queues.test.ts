@@ -1,3 +1,4 @@
+// @module-tag slow
 // Workers go on from the queues that a release has stored. record/queues.ts describes their states.
 
 import { expect, test } from "vitest";
@@ -21,7 +22,7 @@ const OUTCOMES = {
   done: { runs: {} },
 };
 
-test.each(fixturesOf("queues"))("$name: each task runs once, waits, or is a dead letter", { tags: "slow" }, (fixture) =>
+test.each(fixturesOf("queues"))("$name: each task runs once, waits, or is a dead letter", (fixture) =>
   forEachImage(fixture, (image) =>
     StoredWorld.run(image, async (world) => {
       await world.start();
