@@ -126,7 +126,7 @@ describe("spelling", () => {
   test("a misspelt variable stops a node, a cluster and a client, but those of a Kubernetes Service do not", async () => {
     const service = { KVRAFT_PORT: "tcp://10.0.0.1:7001", KVRAFT_SERVICE_HOST: "a", KVRAFT_DATA_PORT: "tcp://a:1" };
     const dataDir = scratch();
-    for (const command of [["get", "k"], ["serve"], ["cluster", "--data-dir", dataDir]]) {
+    for (const command of [["get", "k", "--nodes", "127.0.0.1:1"], ["serve"], ["cluster", "--data-dir", dataDir]]) {
       const { code, err } = await kvraft(command, { ...service, KVRAFT_SECRETFILE: "secret" });
       expect([code, err]).toEqual([
         2,
