@@ -27,7 +27,6 @@ const OF_THE_LIBRARY: Reasons = {
     "pass onError to work": "A failed task is retried or kept as a dead letter, and a failed call is made again.",
     "an error in its ": "The error is the listener's own, and the task's outcome must still be stored.",
     "pass onDead to work": "The dead letter stays in the store until it is retried or removed.",
-    "has met ${what}": "It passes the first two warnings on.",
     "a worker of the queue": "It passes all these warnings on.",
   },
   "kvraft/client/jobs/registry.ts": {

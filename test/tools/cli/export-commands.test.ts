@@ -6,8 +6,8 @@ import { expect, test } from "vitest";
 
 import { spyOnBody } from "../../harness/clerk-spy.js";
 import { keyFromBytes } from "../../../kvraft/index.js";
+import { resumingScan } from "../../../kvraft/internal.js";
 import { recordsOf } from "../../../tools/cli/export/records.js";
-import { resumingScan } from "../../../tools/cli/survey/reading.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { EtcdNodes } from "../../harness/process/etcd-nodes.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
@@ -264,7 +264,7 @@ test(
     const putAll = (letter: string) => Promise.all(keys.map((key) => client.clerk.put(key, letter.repeat(600_000))));
     await putAll("x");
     const seen: string[] = [];
-    for await (const { key } of resumingScan({ client, limits: { timeoutMs: 5000 } }, "", {})) {
+    for await (const { key } of resumingScan(client.clerk, "", { timeoutMs: 5000 })) {
       if (seen.push(key) === 1) await putAll("y");
     }
     expect(seen).toEqual(keys);

@@ -227,7 +227,6 @@ function stepsForCluster(report: RestoreReport): string[] {
     const names = cluster.shardGroups?.map(({ name }) => name).join(" and ");
     lines.push(`the cluster of ${names}, with ${settingsOf(cluster)}:`, ...directoriesOf(cluster));
   }
-  if (report.users.length > 0) lines.push("give each node a secret or TLS, which enforces the users' rights");
   if (etcd !== undefined && report.nodes.length > 1) {
     lines.push("unlike with etcd, do not restore on each machine: every run makes a different cluster");
   }
