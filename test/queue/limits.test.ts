@@ -94,6 +94,24 @@ describe.each(FULL)("in a store that is full at %j", (limit) => {
   });
 });
 
+test.each([
+  ["dead letters", { attempts: 1 }, "dead"],
+  ["retries", { backoffMs: 3_600_000 }, "delayed"],
+])("the errors of %s leave a full store room for a finish that grows it", async (_, options, state) => {
+  await using kv = await openStore({ maxStateBytes: 100_000 });
+  const [queue, other] = [openQueue(kv, NAME), openQueue(kv, "t/other")];
+  await other.add(1);
+  const count = await fill(queue);
+  const fail = () => Promise.reject(new Error("x".repeat(200)));
+  await using _failing = queue.work(fail, { concurrency: 16, ...QUIET, ...options });
+  await until(60_000, "all tasks have failed", async () => (await queue.counts())[state] === count);
+
+  await new Promise((resolve, onError) => {
+    other.work(({ finish }) => finish((tx) => tx.put("t/made", "x".repeat(1000))).then(resolve), { onError });
+  });
+  expect(await kv.get("t/made")).toHaveLength(1000);
+});
+
 test("a move keeps the length of a task's key and of its id's record", async () => {
   await using kv = await openStore();
   const queue = openQueue(kv, NAME);

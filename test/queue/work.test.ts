@@ -330,6 +330,18 @@ describe("failures", { tags: "slow" }, () => {
       expect([runs, attempts]).toEqual([5, [[2, 0]]]);
     }));
 
+  test("a task that waits for room shows its error, which ends with the task", () =>
+    queueStory(async ({ queue, kv, sleep }) => {
+      let isFull = true;
+      queue.work(() => isFull && Promise.reject(new KvraftError("STORE_FULL", "no room")), QUIET);
+      await queue.add(1);
+      await sleep(500);
+      expect(await tasksOf(queue)).toMatchObject([{ attempt: 1, error: expect.stringContaining("no room") }]);
+      isFull = false;
+      await untilDrained(queue, { sleep });
+      expect((await kv.list(`${NAME}/.errors/`)).entries).toEqual([]);
+    }));
+
   test("a generator is refused as a handler, and a task whose handler returns one is not dropped", () =>
     queueStory(async ({ queue, spawn, sleep }) => {
       async function* generate() {}
