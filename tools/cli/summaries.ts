@@ -55,7 +55,7 @@ const SUMMARIES = {
   locks: { usage: "locks [prefix]", description: "show who holds each lock, and how many wait" },
   leases: { usage: "leases [action] [operand]", description: "list the leases, or revoke one" },
   queue: {
-    usage: "queue [list|status|tasks|remove|clear|retry|pause|resume] [name] [id]",
+    usage: "queue [action] [name] [id]",
     description: "show the work queues and their tasks, or steer one",
   },
   export: {

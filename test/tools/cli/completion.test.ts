@@ -34,6 +34,7 @@ test("bash completes commands, flags and the words that a flag takes", { tags: "
   needs("shell");
   expect(await offered("s")).toEqual(["sweep", "serve", "set", "status", "snapshot", "shards"]);
   expect(await offered("shards", "")).toEqual(["status", "init", "join", "leave", "move", "where"]);
+  expect(await offered("queue", "re")).toEqual(["remove", "retry", "resume"]);
   expect(await offered("cluster", "--s")).toEqual(["--size", "--shard-groups"]);
   expect(await offered("rm", "--time")).toEqual(["--timeout"]);
   expect(await offered("cluster", "--engine", "")).toEqual(["raft", "paxos"]);

@@ -13,7 +13,7 @@ import {
   setting,
   visibleJson,
 } from "../../../runtime/index.js";
-import { readFlags, type Texts } from "../command.js";
+import { completionsByCommand, readFlags, type Texts } from "../command.js";
 import type { CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";
@@ -70,6 +70,9 @@ export function queueCommand(program: Command, outside: Outside): void {
   const run = (context: StoreContext, request: Request): Promise<CommandResult> =>
     ACTIONS[request.action](context, request, outside);
   addStoreActions(program, outside, outside.err)("queue", run, queueFlags, parse, FOOTER);
+  // The actions are too many for the usage line, from which other commands get their completions.
+  const command = program.commands.find((each) => each.name() === "queue");
+  if (command !== undefined) completionsByCommand.set(command, Object.keys(ACTIONS));
 }
 
 async function parse(args: readonly string[], texts: Texts): Promise<Request> {
