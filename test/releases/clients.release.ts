@@ -130,7 +130,7 @@ test("a client of the latest release follows its upgraded cluster through a real
   await until(WAIT_MS, "the old client reports the trial", async () => {
     const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
     expect(await Promise.all(calls.map(codeOf))).not.toContain("ok");
-    return /belongs to cluster \w+, the caller to cluster/.test(old.whyNot());
+    return /belongs to cluster \w+, the caller to cluster/.test(await calls[0].catch(String));
   });
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
   await tester.close();

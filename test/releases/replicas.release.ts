@@ -17,7 +17,7 @@ import { latest, LATEST } from "./build.js";
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
 function releasedStore(): KvStore {
-  const exported = latest.load(join(latest.directory, "dist/kvraft/index.js")) as { KvStore: typeof KvStore };
+  const exported = latest.load(join(latest.directory, "dist/kvraft/internal.js")) as { KvStore: typeof KvStore };
   return new exported.KvStore();
 }
 
@@ -54,8 +54,7 @@ test.each([...withSeeds([1], 4, 6), ...withSeeds(VERSIONS, 2, 3)])(
     const random = randomOf(seed);
     const stores = [releasedStore(), new KvStore()] as const;
     // A server lets its store defer work.
-    // The release has its hooks on the store itself.
-    for (const store of stores) (store.hooks ?? store[Symbol.for("kvraft.key.hooks")]).onWork = () => {};
+    for (const store of stores) store.hooks.onWork = () => {};
     const limits = {
       valueBytes: 200,
       stateBytes: seed % 2 === 0 ? 200_000 : Infinity,
@@ -114,7 +113,7 @@ test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
   async (rules, seed) => {
     const random = randomOf(seed);
     const stores = [releasedStore(), new KvStore()] as const;
-    for (const store of stores) (store.hooks ?? store[Symbol.for("kvraft.key.hooks")]).onWork = () => {};
+    for (const store of stores) store.hooks.onWork = () => {};
     const limits = { valueBytes: 200, stateBytes: 1e9, heapBytes: seed * 110_000, keys: Infinity, historyBytes: 1e6 };
     const digestOf = (store: KvStore): string =>
       Array.from(store.canonicalSnapshot(), (chunk) => Buffer.from(chunk).toString("hex")).join("");

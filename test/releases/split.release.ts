@@ -1,4 +1,4 @@
-// The lost majority that returns after a restore still runs the last release, whose nodes may not report a split.
+// The lost majority that returns after a restore still runs the last release.
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
@@ -30,9 +30,10 @@ test("a client, status and the restored node notice old nodes of the last releas
   const { backupFromDirectory, restore } = serverOf(current);
   const alone = { nodes: [nodes[0]], dataDir: scratch() };
   await restore(backupFromDirectory(`${dataDir}/node-1`), alone);
+  // Old nodes that have elected a leader no longer give way to the restored one.
+  const returned = await startOld([2, 3]);
+  for (const { clerk } of returned) await clerk.put("k", "v", LIMIT);
   const survivor = await start(current, { ...alone, myid: 1 });
-  const [returned] = await startOld([2, 3]);
-  await returned.clerk.put("k", "v", LIMIT);
 
   const list = nodes.map(({ host, port }) => `${host}:${port}`).join(",");
   const run = (args: string[]) => kvraft(args, { KVRAFT_SECRET: SECRET });

@@ -44,6 +44,7 @@ test("a store with TLS and users keeps its certificates and rights through an up
   await operator.shards.init({ ...LIMIT, count: 4 });
   await operator.shards.join("east", east, LIMIT);
   await operator.shards.join("west", west, LIMIT);
+  await operator.users.set("default", { read: [""], write: [""] }, LIMIT);
   await operator.users.set("web", { read: ["app/"], write: ["app/"] }, LIMIT);
   // A program without a user counts as "default". The others use the certificate of a node in either cluster.
   const programs = ["web", "no-user", "2", String(GROUP_ID)];
