@@ -1,14 +1,18 @@
 // Process warnings, which report a problem that no call can return.
 
 import { processWide } from "./process-wide.js";
-import { visibleLine } from "./visible.js";
+import { visibleLines } from "./visible.js";
+
+/** One line, or a list of lines. A line break within a line is escaped, because it may come from a user's text. */
+type Warning = string | readonly string[];
 
 /** Emits a process warning. A browser has no process, so there the warning goes to the console. */
-export function emitWarning(message: string): void {
+export function emitWarning(warning: Warning): void {
+  const text = visibleLines([warning].flat());
   if (typeof globalThis.process?.emitWarning === "function") {
-    process.emitWarning(visibleLine(message), "KvraftWarning");
+    process.emitWarning(text, "KvraftWarning");
   } else {
-    console.warn(visibleLine(message));
+    console.warn(text);
   }
 }
 
@@ -16,15 +20,15 @@ export function emitWarning(message: string): void {
  * The warnings that wait until simulated code has stopped running. The simulator sets `queue` for each batch of events,
  * and emits its messages afterwards. It is null while no simulated code runs.
  */
-export const heldWarnings = processWide<{ queue: string[] | null }>("heldWarnings", () => ({ queue: null }));
+export const heldWarnings = processWide<{ queue: Warning[] | null }>("heldWarnings", () => ({ queue: null }));
 
 /**
  * Emits a warning, but not while simulated code runs. Otherwise a listener that reads the clock could change the run.
  */
-export function warnOutsideRun(message: string): void {
+export function warnOutsideRun(warning: Warning): void {
   if (heldWarnings.queue === null) {
-    emitWarning(message);
+    emitWarning(warning);
   } else {
-    heldWarnings.queue.push(message);
+    heldWarnings.queue.push(warning);
   }
 }
