@@ -29,6 +29,9 @@ const DEFAULTING: Calls = {
   "ClusterMembers.replace": ({ members }, options) => members.replace(3, undefined, { ...options, dryRun: true }),
 };
 
+// `close` works whatever it is passed.
+const { close: _close, ...CHECKED_SAMPLES } = CALL_SAMPLES;
+
 const REFUSING: Calls = {
   "KvClient.backup": (client, options) => collect(client.backup(options)),
   "KvClient.rsm": (client, options) => client.rsm("own").query(null, options),
@@ -41,7 +44,7 @@ const REFUSING: Calls = {
   "ClusterShards.isSharded": ({ shards }, options) => shards.isSharded(options),
   "ClusterShards.groups": ({ shards }, options) => shards.groups(options),
   ...Object.fromEntries(
-    Object.entries(CALL_SAMPLES).map(([name, sample]) => [
+    Object.entries(CHECKED_SAMPLES).map(([name, sample]) => [
       `Clerk.${name}`,
       async (client: KvClient, options: object) => {
         const result = await client.makeClerk()[name](...sampleArguments(sample, onKey("k"), options));
