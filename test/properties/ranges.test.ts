@@ -35,8 +35,6 @@ function select(keys, prefix, { from, after, before, reverse = false, limit = 0 
 }
 
 const lacksPrefix = (prefix, bounds) => Object.values(bounds).some((each) => each && !each.startsWith(prefix));
-const isAscending = ({ from, after, before }) =>
-  [from, after].some((each) => each && before && order(each, before) < 0);
 
 const fill = (kv, keys) => kv.compare([], [["deleteRange", ""], ...keys.map((each) => ["put", each, ""])]);
 
@@ -54,7 +52,7 @@ async function forExamples(check): Promise<void> {
 test.each([false, true])("list, scan and tx.list, with reverse: %s", (reverse) =>
   forExamples(async (kv, { keys, prefix, bounds, limit, added, removed }) => {
     const options = { ...bounds, limit, reverse };
-    if (lacksPrefix(prefix, bounds) || (reverse && isAscending(bounds))) {
+    if (lacksPrefix(prefix, bounds)) {
       await expect(kv.list(prefix, options)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
       return;
     }
