@@ -99,7 +99,8 @@ test.each([
   ["retries", { backoffMs: 3_600_000 }, "delayed"],
 ])("the errors of %s leave a full store room for a finish that grows it", async (_, options, state) => {
   await using kv = await openStore({ maxStateBytes: 100_000 });
-  const [queue, other] = [openQueue(kv, NAME), openQueue(kv, "t/other")];
+  const queue = openQueue(kv, NAME);
+  const other = openQueue(kv, "t/other");
   await other.add(1);
   const count = await fill(queue);
   const fail = () => Promise.reject(new Error("x".repeat(200)));
