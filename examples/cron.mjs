@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** For a job at 03:00 UTC each night: every("reports", 24 * HOUR, job, { offsetMs: 3 * HOUR }). */
+/** For a job at 03:00 each night: every("reports", { cron: "0 3 * * *", timeZone: "Europe/Berlin" }, job). */
 export const PERIOD_MS = 1000;
 
 /** Stores a report, unless a later holder of the job has been here. Returns whether it did. */

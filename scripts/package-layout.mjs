@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 
 /** The libraries that the build copies into the bundles. Users do not install them. */
-export const INLINED = ["@exodus/bytes", "commander", "jsonc-parser", "msgpackr", "prom-client", "sucrase"];
+export const INLINED = ["@exodus/bytes", "commander", "croner", "jsonc-parser", "msgpackr", "prom-client", "sucrase"];
 
 /** These dependencies are only ES modules, which Jest cannot load, so the CommonJS build has copies of them. */
 export const INLINED_IN_COMMONJS = ["import-meta-resolve", "p-retry"];

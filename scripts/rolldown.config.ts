@@ -138,15 +138,18 @@ const requireTypes: Plugin = {
 
 const IMPORT = /^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from ["'](node:[\w/]+)["'];?$/gm;
 const REQUIRE = /\brequire\(["']([\w:/]+)["']\)/g;
+const LAZY_REQUIRE = /process\.getBuiltinModule\("node:module"\)\.createRequire\(import\.meta\.url\)(?=\("croner"\))/;
 
 /**
  * Takes Node's modules from `process.getBuiltinModule`. An `import` would also evaluate each of their lazy exports, and
- * a library's `require` would throw in an application that is bundled as an ES module.
+ * a library's `require` would throw in an application that is bundled as an ES module. It also shows the bundler
+ * the call that loads croner, so that the copy is still evaluated only at that call.
  */
 const builtins = {
   name: "builtins",
   transform: (code: string): string =>
     code
+      .replace(LAZY_REQUIRE, "require")
       .replaceAll(REQUIRE, (call, id: string) =>
         isBuiltin(id) ? `globalThis.process.getBuiltinModule("${id}")` : call,
       )

@@ -228,7 +228,7 @@ export class KVClerk implements Clerk {
     return observe(this.#core.lockStore, `${LOCKS}${name}/`, signal ? { signal } : {}, this.#core.watches.isClosed);
   });
 
-  every = this.#method("every", (name, periodMs, job, options = {}) => {
+  every = this.#method("every", (name, schedule, job, options = {}) => {
     const queue = this.#core.lockQueue(JOBS, name);
     const { runtime, internalClerk, leases } = this.#core;
     const jobContext = {
@@ -240,7 +240,7 @@ export class KVClerk implements Clerk {
       prefix: `${JOBS}${name}/`,
       id: randomName(runtime.random),
     };
-    return new JobRunner(jobContext, periodMs, job, options);
+    return new JobRunner(jobContext, schedule, job, options);
   });
 
   // ---- Watches ------------------------------------------------------------------------------------------------------

@@ -14,6 +14,7 @@ import type {
 import type { Comparison, TxnOp, TxnResult } from "./transactions/compare.js";
 import type { Followed, FollowOptions } from "./watches/follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
+import type { CronSchedule } from "./jobs/schedule.js";
 import type { Lease, LeaseOptions } from "./leases/lease.js";
 import type { HeldLock, Lock, LockOptions } from "./locks/lock.js";
 import type { Holder } from "./locks/observe.js";
@@ -415,21 +416,23 @@ export interface Clerk {
    */
   observe(name: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null>;
   /**
-   * Runs `job` once per period, in one of the processes that call this with the same name and period. If a process dies
-   * during a run, another one repeats the run with a higher token. Missed periods run one after another, unless
-   * `skipMissed` is set. The processes compare their wall clocks. If these disagree, the job runs by the time that most
-   * of them show, and the wrong clock is reported to `onError`.
+   * Runs `job` once per period, in one of the processes that call this with the same name. `schedule` is a cron
+   * expression with a time zone, or the length of a period in milliseconds. If a process dies during a run, another one
+   * repeats the run with a higher token. Missed periods run one after another, unless `skipMissed` is set. The
+   * processes compare their wall clocks. If these disagree, the job runs by the time that most of them show, and the
+   * wrong clock is reported to `onError`.
    *
    * @example
    * ```ts
-   * const job = clerk.every("report", 3_600_000, ({ dueMs }) => clerk.put(`reports/${dueMs}`, "done"), {
+   * const nightly = { cron: "0 3 * * *", timeZone: "Europe/Berlin" };
+   * const job = clerk.every("report", nightly, ({ dueMs }) => clerk.put(`reports/${dueMs}`, "done"), {
    *   onError: (error) => console.error(error),
    * });
    * // At shutdown:
    * await job.close();
    * ```
    */
-  every(name: string, periodMs: number, job: (run: JobRun) => unknown, options?: EveryOptions): Job;
+  every(name: string, schedule: number | CronSchedule, job: (run: JobRun) => unknown, options?: EveryOptions): Job;
   /**
    * Closes the clerk. It rejects further calls, releases its locks and leases, ends its watch loops quietly, and waits
    * for the other calls in flight. It then ends its session on the servers, unless it shares the session with other

@@ -33,6 +33,11 @@ function isCalledByPRetry(stub: AnyFunction): boolean {
   return frame !== undefined && (frame.getFunctionName() === "pRetry" || P_RETRY.test(fileOf(frame)));
 }
 
+/** Whether a job's calendar has called `stub` through croner, which reads the current date but does not use it. */
+function isCalledByCalendar(stub: AnyFunction): boolean {
+  return framesBelow(stub, 3).some((frame) => frame.getFunctionName() === "askCroner");
+}
+
 /** Throws strict mode's error for a call of the global `name`. */
 function refuse(run: GuardedRun, name: string, advice: string): never {
   const error = new SimulationGuardError(name, advice);
@@ -89,8 +94,8 @@ function makeDateStub({ isStrict }: { isStrict: boolean }): DateConstructor {
   const argumentsForNow = (name: string, callee: AnyFunction): number[] => {
     const running = getRunning();
     if (running?.scopes) return [running.scopes.current.timeOfDay()];
-    if (isStrict && running !== null && !TEST_RUNNER.test(callerOf(callee))) refuse(running, name, CLOCK_ADVICE);
-    return [];
+    if (!isStrict || running === null || TEST_RUNNER.test(callerOf(callee))) return [];
+    return isCalledByCalendar(callee) ? [running.clock.now()] : refuse(running, name, CLOCK_ADVICE);
   };
 
   const construct = (target: DateConstructor, args: unknown[], newTarget: unknown): Date => {

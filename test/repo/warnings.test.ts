@@ -35,7 +35,6 @@ const OF_THE_LIBRARY: Reasons = {
   "kvraft/client/jobs/reporter.ts": {
     "warn?.(message)": "A wall clock is wrong, and the job goes by a better one. Stopping would lose its runs.",
     LOST_AGAIN: "The period is repeated, as a job promises.",
-    LEFT_WHILE_WAITING: "No period is lost, because the next process continues the wait.",
     "it has ended in this process": "The job has stopped, and without onError it has no caller to tell.",
     "it keeps retrying": "No period is skipped, and the cause may pass.",
     "a run has lasted": "Later periods wait, and are made up.",

@@ -103,12 +103,13 @@ export const INVARIANTS = {
   expiryEntries: "expiries are batched, and proposed once",
   /**
    * Violated when a periodic job runs one period twice under the same fencing token, or repeats it after a later
-   * period.
+   * period, unless it has reported that a wrong clock makes it repeat periods.
    */
   jobOnce: "no period of a job runs twice",
   /**
    * A wrong clock can make a job run periods that are far from the true time: over a minute in the future, or over a
-   * minute before the simulation began. Violated when such runs come faster than the job's usual pace.
+   * minute before the simulation began. Violated when such runs come faster than the job's usual pace. A runner that
+   * starts with a clock that is ahead takes the gap for downtime, so early runs do not count then.
    */
   jobBurst: "a wrong clock causes no burst of runs",
 

@@ -1,17 +1,16 @@
-// The time of day by which a periodic job (`Clerk.every`) runs. It is derived from the wall clock in two steps:
+// The time of day by which a periodic job (`Clerk.every`) runs. It is the wall clock, unless there is evidence against
+// that clock. Each kind of evidence counts for two minutes (`PROBATION_MS`):
 //
-//   filtered clock  The wall clock without its latest jump, which the process detects with the monotonic clock. A jump
-//                   is on *probation* for two minutes (`SETTLE_MS`), and is followed only if it lasts that long.
-//   job's time      The filtered clock, unless a poll has *overruled* it. The process that runs the job polls the
-//                   others (poll.ts), and follows the majority.
+//   a jump  The process has seen its wall clock jump against the monotonic clock. The *steady clock* ignores the jump
+//           during its *probation*, and follows it if it lasts.
+//   a vote  The job's live processes have compared their clocks (poll.ts), and have *overruled* this one. They vote
+//           again every minute while they disagree.
 //
-// These clocks are kept as offsets from this process's monotonic clock, so a reading stays valid as time passes.
+// For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its steady clock
+// still shows 12:00. At 12:02 the steady clock moves to 13:02. If the process is alone, the job follows. If two other
+// processes still show 12:02, they overrule it.
 //
-// For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its filtered clock
-// still shows 12:00. At 12:02 the filtered clock moves to 13:02. If the process is alone, the job follows. If two other
-// processes still show 12:02, the next poll overrules it.
-//
-// A suspend that the runtime reports is no jump: the monotonic clock has stood still, so all offsets move with it.
+// All clocks are kept as offsets from `elapsed`, so a reading stays valid as time passes.
 
 import { errorWithCode, Internal, type Runtime } from "../../../runtime/index.js";
 
@@ -22,96 +21,59 @@ export class ClockSkewError extends errorWithCode("CLOCK_SKEW") {
 
 /** Clocks that differ by no more than this agree. */
 export const TOLERANCE_MS = 5000;
-/**
- * If the wall clock moves more than this against the monotonic clock between two checks, that is a jump and not drift.
- */
+/** If the wall clock moves more than this against the monotonic clock between two readings, it has jumped. */
 const MAX_DRIFT_MS = 2000;
-/** A time of day is trusted once it has lasted this long, so a jump that is undone within two minutes never is. */
-export const SETTLE_MS = 125_000;
-/** The time that has overruled a process stays in force for this long after the last poll. */
-const OVERRULED_MS = 24 * 3_600_000;
+/** A jump that is undone within two minutes is never followed. */
+export const PROBATION_MS = 125_000;
 
-/** One process's filtered clock and wall clock, as offsets from the monotonic clock. */
+/** One process's steady clock and wall clock. */
 export interface Reading {
-  readonly filtered: number;
+  readonly steady: number;
   readonly wall: number;
 }
 
-/** A time that a poll has chosen against this process's filtered clock. `since` and `polledAt` are monotonic times. */
-interface Overruling {
-  readonly offset: number;
-  readonly since: number;
-  readonly polledAt: number;
-}
-
-/** The callbacks through which a `JobClock` reports to its owner. */
-interface ClockListener {
-  /** Called with the description of a jump, or of a clock that is wrong. */
-  onSkew(what: string): void;
-  /** Called after the monotonic clock has stood still for this time. */
-  onSuspend(sleptMs: number): void;
-}
-
-const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
+export const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
 
 /** Returns a clock offset with which more than half of the offsets agree, if there is one. */
 const majorityOf = (votes: readonly number[]): number | undefined =>
   votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
 
 export class JobClock {
-  /**
-   * Counts the events after which the clocks must be polled again: a jump of the wall clock or of the filtered clock, a
-   * suspend, and the expiry of a poll's result.
-   */
-  disruptions = 0;
-  /** The total of the suspends that the offsets include. */
-  suspendedMs: number;
+  /** Counts the jumps of the wall clock and of the job's time. After each, the job votes and plans again. */
+  jumps = 0;
 
   readonly #runtime: Runtime;
-  readonly #listener: ClockListener;
-  /** The monotonic time of the call to `every`, moved back by all later suspends. */
-  #startedAt: number;
+  /** Called with the description of a jump, or of a clock that is wrong. */
+  readonly #onSkew: (what: string) => void;
+  readonly #startedAt: number;
   #wall: number;
-  /** The monotonic time of the wall clock's last jump, or of the call to `every`. */
-  #wallSince: number;
-  #filtered: number;
-  /** The monotonic times between which the wall clock has been seen to match the filtered one. */
-  #filteredSince: number;
-  #matchedAt: number;
-  #overruled: Overruling | undefined;
-  #isEstablished = false;
+  #steady: number;
+  /** Further jumps do not lengthen a probation, or a machine that is often paused would never follow its clock. */
+  #probationEndsAt: number | undefined;
+  /** The result of a vote that differs from the wall clock. */
+  #overruling: { readonly offset: number; readonly endsAt: number } | undefined;
   /** The skew that was last reported, so that the same skew is not reported again. */
   #reportedMs = 0;
 
-  constructor(runtime: Runtime, listener: ClockListener) {
+  constructor(runtime: Runtime, onSkew: (what: string) => void) {
     this.#runtime = runtime;
-    this.#listener = listener;
-    this.suspendedMs = this.#readSuspended();
-    this.#wall = this.#filtered = this.#readWall();
-    this.#startedAt = this.#wallSince = this.#filteredSince = this.#matchedAt = runtime.clock.now();
+    this.#onSkew = onSkew;
+    this.#wall = this.#steady = this.#readWall();
+    this.#startedAt = this.elapsed();
   }
 
-  /** Whether a test controls the time. The job then keeps to the calendar that it began with, and never doubts it. */
+  /** Whether a test controls the time. The job then keeps to the date that it began with, and never doubts it. */
   get isFake(): boolean {
     return this.#runtime.clock[Internal.fake]?.hasEverFollowed() === true;
   }
 
   get reading(): Reading {
-    return { filtered: this.#filtered, wall: this.#wall };
+    return { steady: this.#steady, wall: this.#wall };
   }
 
-  get isOnProbation(): boolean {
-    return this.#wall !== this.#filtered;
-  }
-
-  /** The difference between `now` and the monotonic clock. */
+  /** The difference between `now` and `elapsed`. */
   get offset(): number {
-    return this.#overruled?.offset ?? this.#filtered;
-  }
-
-  /** Returns the current time on the job's clock, in milliseconds since the Unix epoch. */
-  now(): number {
-    return this.#runtime.clock.now() + this.offset;
+    return this.#overruling?.offset ?? this.#steady;
   }
 
   /** The moment of the call to `every`, on the job's clock. */
@@ -119,87 +81,55 @@ export class JobClock {
     return this.#startedAt + this.offset;
   }
 
-  /** How long this process has seen the job's time last. */
-  get lastedMs(): number {
-    if (this.#overruled === undefined) return this.#matchedAt - this.#filteredSince;
-    return this.#runtime.clock.now() - this.#overruled.since;
-  }
-
   /**
-   * Notes that the job has begun to go by this clock. From now on, a poll without a majority leaves the time as it is,
-   * unless that time is behind the job's last run.
+   * Returns the monotonic time plus the suspends that the runtime reports, so that a suspend is no jump. Without a wall
+   * clock, the job runs by the monotonic one, for which a suspend takes no time.
    */
-  establish(): void {
-    this.#isEstablished = true;
+  elapsed(): number {
+    const runtime = this.#runtime;
+    return runtime.clock.now() + (runtime.timeOfDay === undefined ? 0 : (runtime.suspendedMs?.() ?? 0));
   }
 
-  /** Reads the wall clock: follows its drift, reports a jump, and follows a jump that has lasted. */
+  /** Checks the wall clock, and returns the job's time in milliseconds since the Unix epoch. */
+  now(): number {
+    this.check();
+    return this.elapsed() + this.offset;
+  }
+
+  /** Reads the wall clock: follows its drift, reports a jump, and drops the evidence that is too old. */
   check(): void {
     if (this.isFake) return;
-    this.#followSuspend();
-
-    const now = this.#runtime.clock.now();
     const wall = this.#readWall();
     const jumpMs = wall - this.#wall;
-    const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
-    if (hasJumped) this.#wallSince = now;
+    this.#settle(this.offset);
+    if (Math.abs(jumpMs) <= MAX_DRIFT_MS) return;
 
-    const isDrift = Math.abs(wall - this.#filtered) <= MAX_DRIFT_MS;
-    if (isDrift || now - this.#wallSince >= SETTLE_MS) this.#followWall();
-
-    if (this.#overruled !== undefined && now - this.#overruled.polledAt > OVERRULED_MS) {
-      this.#overruled = undefined;
-      this.disruptions++;
-    }
-
-    if (!hasJumped) return;
-    this.disruptions++;
+    this.jumps++;
     const jump = `the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`;
-    this.#listener.onSkew(isDrift ? jump : `${jump}, which the job ignores for ${describeMs(SETTLE_MS)}`);
+    const isIgnored = this.#probationEndsAt !== undefined;
+    this.#onSkew(isIgnored ? `${jump}, which the job ignores for ${describeMs(PROBATION_MS)}` : jump);
   }
 
-  /**
-   * Ends a poll: picks the time from this process's clock and the readings of the others, and adopts it. `lastMs` is
-   * the start of the last period that is done, or undefined for a new job. Returns whether a majority has that time.
-   */
-  decide(others: readonly Reading[], lastMs: number | undefined): boolean {
-    // The filtered clocks vote first. If they have no majority, the raw wall clocks may have one.
-    const votes = [this.#filtered, ...others.map(({ filtered }) => filtered)];
-    const majority = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
-    this.adopt(majority ?? this.#chooseWithoutMajority(votes, lastMs), votes.slice(1));
-    return majority !== undefined;
+  /** Picks the time from this process's clocks and those of the others, and adopts it. */
+  decide(others: readonly Reading[]): void {
+    const readings = [this.reading, ...others];
+    const votes = readings.map(({ steady }) => steady);
+    // If the steady clocks have no majority, the wall clocks may have one. Otherwise the time changes least.
+    const distance = (vote: number): number => Math.abs(vote - this.offset);
+    const nearest = votes.reduce((best, vote) => (distance(vote) < distance(best) ? vote : best));
+    this.adopt(majorityOf(votes) ?? majorityOf(readings.map(({ wall }) => wall)) ?? nearest, votes.slice(1));
   }
 
-  /**
-   * Returns the offset to go by if the clocks disagree. A clock is plausible unless it is behind the job's last run. An
-   * established time is kept if it is plausible. Otherwise the earliest plausible clock wins, because running late is
-   * safer than running early.
-   */
-  #chooseWithoutMajority(votes: readonly number[], lastMs = -Infinity): number {
-    const isPlausible = (offset: number): boolean => this.#runtime.clock.now() + offset >= lastMs - TOLERANCE_MS;
-    if (this.#isEstablished && isPlausible(this.offset)) return this.offset;
-
-    const plausible = votes.filter(isPlausible);
-    return plausible.length > 0 ? Math.min(...plausible) : this.offset;
-  }
-
-  /**
-   * Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `otherVotes`,
-   * disagrees with it.
-   */
+  /** Adopts the result of a vote. Reports skew if this process's clock, or else one of `otherVotes`, disagrees. */
   adopt(offset: number, otherVotes: readonly number[] = []): void {
-    // If the poll agrees with the wall clock, a jump that is on probation was a correction.
-    if (agree(offset, this.#wall)) this.#followWall();
+    const offsetBefore = this.offset;
+    // A vote is inexact, so the process's own reading is better if the two agree.
+    const exact = agree(offset, this.#steady) ? this.#steady : offset;
+    this.#overruling = { offset: exact, endsAt: this.elapsed() + PROBATION_MS };
+    this.#settle(offsetBefore);
 
-    const polledAt = this.#runtime.clock.now();
-    const earlier = this.#overruled;
-    const since = earlier !== undefined && agree(offset, earlier.offset) ? earlier.since : polledAt;
-    const isOwnTime = agree(offset, this.#filtered);
-    this.#overruled = isOwnTime ? undefined : { offset, since, polledAt };
-    this.establish();
-
-    if (!isOwnTime) return this.#reportSkew("this machine", this.#filtered - offset);
+    if (!agree(offset, this.#steady)) return this.#reportSkew("this machine", this.#steady - offset);
     const dissenting = otherVotes.find((vote) => !agree(vote, offset));
     if (dissenting !== undefined) return this.#reportSkew("another process", dissenting - offset);
 
@@ -207,9 +137,21 @@ export class JobClock {
     this.#reportedMs = 0;
   }
 
-  /** Whether the last poll has found a clock that differs from the job's time. */
-  get isDisputed(): boolean {
-    return this.#reportedMs !== 0;
+  /** Returns to the wall clock as far as the evidence allows. `offsetBefore` is the job's time before the new facts. */
+  #settle(offsetBefore: number): void {
+    const at = this.elapsed();
+    // A jump to the time of a vote is a correction, and needs no probation.
+    const isConfirmed = this.#overruling !== undefined && agree(this.#overruling.offset, this.#wall);
+    if (isConfirmed || at >= (this.#overruling?.endsAt ?? Infinity)) this.#overruling = undefined;
+
+    const hasJumped = Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS;
+    const endsAt = this.#probationEndsAt ?? at + PROBATION_MS;
+    const isOnProbation = hasJumped && !isConfirmed && at < endsAt;
+    this.#probationEndsAt = isOnProbation ? endsAt : undefined;
+    if (!isOnProbation) this.#steady = this.#wall;
+
+    const hasFollowed = hasJumped && !isOnProbation;
+    if (hasFollowed || !agree(this.offset, offsetBefore)) this.jumps++;
   }
 
   /** Reports how far a clock is from the job's time, unless about the same skew was reported last time. */
@@ -218,43 +160,12 @@ export class JobClock {
     this.#reportedMs = skewMs;
 
     const skew = `${describeMs(skewMs)} ${skewMs > 0 ? "ahead of" : "behind"}`;
-    this.#listener.onSkew(`the clock of ${owner} is ${skew} the time by which the job runs`);
-  }
-
-  /** Accounts for the time that has passed while the monotonic clock stood still. */
-  #followSuspend(): void {
-    const sleptMs = this.#readSuspended() - this.suspendedMs;
-    if (sleptMs === 0) return;
-
-    this.suspendedMs += sleptMs;
-    this.#startedAt -= sleptMs;
-    this.#wall += sleptMs;
-    this.#filtered += sleptMs;
-    this.#overruled &&= { ...this.#overruled, offset: this.#overruled.offset + sleptMs };
-    this.#listener.onSuspend(sleptMs);
-    this.disruptions++;
-  }
-
-  /** Without a wall clock, the job runs by the monotonic one, for which a suspend takes no time. */
-  #readSuspended(): number {
-    return this.#runtime.timeOfDay === undefined ? 0 : (this.#runtime.suspendedMs?.() ?? 0);
-  }
-
-  /** Sets the filtered clock to the wall clock. After a jump, no poll has judged the new time. */
-  #followWall(): void {
-    if (Math.abs(this.#wall - this.#filtered) > MAX_DRIFT_MS) {
-      this.disruptions++;
-      this.#filteredSince = this.#wallSince;
-      this.#overruled = undefined;
-      this.#isEstablished = false;
-    }
-    this.#filtered = this.#wall;
-    this.#matchedAt = this.#runtime.clock.now();
+    this.#onSkew(`the clock of ${owner} is ${skew} the time by which the job runs`);
   }
 
   #readWall(): number {
     const timeMs = this.#runtime.timeOfDay?.();
-    return timeMs === undefined ? 0 : timeMs - this.#runtime.clock.now();
+    return timeMs === undefined ? 0 : timeMs - this.elapsed();
   }
 }
 

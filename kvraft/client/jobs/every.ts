@@ -3,26 +3,28 @@
 //
 // The holder repeats these steps (`#runDue`):
 //
-//   1. Read the stored progress (schedule.ts).
-//   2. Compare clocks with the other processes, if that is due (poll.ts, clock.ts).
-//   3. Choose the next period (planner.ts), and sleep until it starts.
-//   4. Run the job's function, and record the period as done.
+//   1. Read the stored progress, and choose the next period (planner.ts).
+//   2. Sleep until that period starts, by the job's clock (clock.ts).
+//   3. Run the job's function, and record the period as done (progress.ts).
+//
+// Beside that loop, it compares its clock with those of the other processes (poll.ts).
 
-import { closeOptionsOf, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
+import { closeOptionsOf, Backoff, Internal, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, errorBeforeStart, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback } from "../arguments.js";
 import { bindMethods } from "../leases/bind-methods.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
 import { wasAborted } from "../leases/checked-signal.js";
 import type { Waiter } from "../locks/lock.js";
-import { JobClock, TOLERANCE_MS } from "./clock.js";
+import { calendarOf } from "./calendar.js";
+import { JobClock } from "./clock.js";
 import { JobCreation } from "./creation.js";
 import { JobPlanner } from "./planner.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
+import { writeProgress } from "./progress.js";
 import { registerJob } from "./registry.js";
 import { codeOf, isFatal, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
-import { readProgress, writeProgress } from "./schedule.js";
-import type { Progress, Schedule } from "./schedule.js";
+import { fixedScheduleOf, type CronSchedule, type Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
 import { beginTenure, type Tenure } from "./tenure.js";
 
@@ -45,8 +47,8 @@ export interface JobRun {
 /** Options of `Clerk.every`. */
 export interface EveryOptions {
   /**
-   * Shifts the schedule by this many milliseconds. Periods start at multiples of `periodMs` since the Unix epoch, plus
-   * this offset, so a daily job starts this long after midnight UTC. Default: 0.
+   * Shifts fixed periods by this many milliseconds. They start at multiples of their length since the Unix epoch, plus
+   * this offset, so a daily job starts this long after midnight UTC. A cron expression takes no offset. Default: 0.
    */
   readonly offsetMs?: number;
   /** If the process that runs the job dies, another one takes over after this many milliseconds. Default: 10,000. */
@@ -78,8 +80,6 @@ export interface Job extends AsyncDisposable {
 
 const INITIAL_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 60_000;
-/** While the planner doubts the time, the clocks are polled at this interval. */
-const DOUBT_POLL_MS = 2000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
 
@@ -93,7 +93,6 @@ export class JobRunner implements Job {
   readonly #job: (run: JobRun) => unknown;
   readonly #options: EveryOptions;
   readonly #clock: JobClock;
-  readonly #creation: JobCreation;
   readonly #poll: ClockPoll;
   readonly #reporter: JobReporter;
   readonly #planner: JobPlanner;
@@ -104,34 +103,25 @@ export class JobRunner implements Job {
   #lostPeriodMs: number | undefined;
   readonly #ended: Promise<void>;
 
-  constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
-    const { ttlMs, offsetMs = 0, skipMissed = false } = options;
-    checkMilliseconds("periodMs", periodMs, 1);
-    checkMilliseconds("offsetMs", offsetMs, 0);
+  constructor(store: JobStore, when: number | CronSchedule, job: (run: JobRun) => unknown, options: EveryOptions) {
+    const { ttlMs, offsetMs, skipMissed = false } = options;
+    const schedule = scheduleOf(when, offsetMs);
     if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
     checkCallback("onError", options.onError);
     if (ttlMs !== undefined) checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
 
+    const reporter = new JobReporter(store, options.onError);
+    const clock = new JobClock(store.runtime, (what) => reporter.reportSkew(`${what}; check the time synchronization`));
+    const creation = new JobCreation();
     this.#store = store;
-    this.#schedule = { periodMs, offsetMs };
+    this.#schedule = schedule;
     this.#job = job;
     this.#options = options;
-    this.#reporter = new JobReporter(store, options.onError);
-    this.#clock = new JobClock(store.runtime, {
-      onSkew: (what) => this.#reporter.reportSkew(`${what}; check the time synchronization`),
-      onSuspend: (sleptMs) => this.#creation.onSuspend(sleptMs),
-    });
-    this.#creation = new JobCreation(store.runtime, this.#clock);
-    this.#poll = new ClockPoll(store, this.#clock, this.#creation);
-    this.#planner = new JobPlanner({
-      store,
-      schedule: this.#schedule,
-      skipMissed,
-      clock: this.#clock,
-      creation: this.#creation,
-      reporter: this.#reporter,
-    });
+    this.#reporter = reporter;
+    this.#clock = clock;
+    this.#poll = new ClockPoll(store, clock, creation);
+    this.#planner = new JobPlanner({ store, schedule, skipMissed, clock, creation, reporter });
 
     registerJob(store, this.#closing.signal);
     // A job keeps the process alive until it has ended.
@@ -175,7 +165,7 @@ export class JobRunner implements Job {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       this.#clock.check();
-      this.#reporter.checkRun(this.#schedule.periodMs);
+      this.#reporter.checkRun(this.#schedule);
       await this.#store.runtime.clock.sleep(CHECK_INTERVAL_MS, signal).catch(() => {});
     }
   }
@@ -221,7 +211,7 @@ export class JobRunner implements Job {
     if (lock.signal.aborted || this.#closing.signal.aborted) return;
     const tenure = beginTenure(lock, this.#closing.signal, this.#graceOver.signal);
 
-    this.#poll.reset();
+    void this.#poll.lead(tenure.stop);
     try {
       const work = this.#runDue(tenure, onRunRecorded);
       // Wait for the work, but stop waiting if it is abandoned. `withDeadline` gets only that signal, and no timeout.
@@ -230,29 +220,20 @@ export class JobRunner implements Job {
       if (!isAborted(error, tenure.stop)) throw error;
     } finally {
       tenure.end();
-      this.#reporter.onTenureEnd();
     }
   }
 
   /** The lock holder's loop, whose steps the top of this file lists. Each `continue` goes back to step 1. */
   async #runDue({ lock, stop, runSignal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
-    const { periodMs } = this.#schedule;
+    const schedule = this.#schedule;
     while (!stop.aborted) {
-      const progress = await readProgress(this.#store, stop);
-      await this.#poll.update(progress.lastMs, stop);
-
-      const plan = await this.#planner.plan(progress, stop);
-      if (plan === "overwritten") continue;
-      this.#reporter.onPlanned(/* mustWait */ plan === "mustWait");
-      if (plan === "mustWait") {
-        await this.#store.runtime.clock.sleep(DOUBT_POLL_MS, stop);
-        this.#poll.reset();
-        continue;
-      }
+      const { jumps } = this.#clock;
+      const plan = await this.#planner.plan(stop);
+      if (plan === null) continue;
 
       const { position, version } = plan;
       const { nextMs } = position;
-      const isDue = await this.#sleepUntil(nextMs, progress, stop);
+      const isDue = await this.#sleepUntil(nextMs, jumps, stop);
       if (!isDue) continue;
 
       // A process that was paused may have lost the lock, and another process may have run this period.
@@ -260,7 +241,7 @@ export class JobRunner implements Job {
       if (!isHeld || stop.aborted) return;
 
       const dueMs = this.#planner.dueMs(position);
-      this.#reporter.onRunStart();
+      this.#reporter.onRunStart(dueMs);
       try {
         await lock.protect(() => this.#job({ dueMs, token: lock.token, signal: runSignal }));
       } catch (error) {
@@ -275,9 +256,9 @@ export class JobRunner implements Job {
       // done all its work, and must not run again.
       if (wasAborted(runSignal)) return this.#onAbortedRun(nextMs);
 
-      const done = { ...this.#schedule, ...position, lastMs: dueMs, nextMs: dueMs + periodMs };
+      const done = { ...position, lastMs: dueMs, nextMs: schedule.periodAfter(dueMs) };
       // If another process has written the progress meanwhile, this write has no effect, and the next round reads that.
-      await writeProgress(this.#store, version, done, abandoned);
+      await writeProgress(this.#store, version, schedule, done, abandoned);
       this.#reporter.onRecorded();
       onRunRecorded();
     }
@@ -297,17 +278,16 @@ export class JobRunner implements Job {
   }
 
   /**
-   * Sleeps until the job's clock reaches `timeMs`, and keeps the clocks compared meanwhile. Returns false if a clock
-   * changes first, so the next run must be rescheduled.
+   * Sleeps until the job's clock reaches `timeMs`. Returns false if the clock's count of jumps has left `jumps` first,
+   * so the run must be planned again.
    */
-  async #sleepUntil(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
-    const clock = this.#clock;
-    const { offset, disruptions } = clock;
-    // A single process that disagrees from now on must not change the job's time.
-    clock.establish();
-    while (clock.now() < timeMs) {
+  async #sleepUntil(timeMs: number, jumps: number, signal: AbortSignal): Promise<boolean> {
+    for (;;) {
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
-      const leftMs = Math.ceil(timeMs - clock.now());
+      const leftMs = Math.ceil(timeMs - this.#clock.now());
+      if (this.#clock.jumps !== jumps) return false;
+      if (leftMs <= 0) return true;
+
       // The alarm matters only in tests. It stops fake timers from jumping past the start of the period.
       const removeAlarm = alarmIn(this.#store.runtime.clock, leftMs);
       try {
@@ -315,17 +295,15 @@ export class JobRunner implements Job {
       } finally {
         removeAlarm?.();
       }
-
-      await this.#poll.update(lastMs, signal);
-      if (clock.disruptions !== disruptions) return false;
-      if (Math.abs(clock.offset - offset) > TOLERANCE_MS) return false;
     }
-    return true;
   }
 }
 
-function checkMilliseconds(name: string, value: number, min: number): void {
-  if (!isCount(value) || value < min) throw mustBe(name, `an integer of at least ${min} (milliseconds)`, value);
+function scheduleOf(when: number | CronSchedule, offsetMs: number | undefined): Schedule {
+  if (typeof when === "string") throw mustBe("the schedule", 'milliseconds, or like { cron: "0 3 * * *" }', when);
+  if (typeof when !== "object" || when === null) return fixedScheduleOf(when, offsetMs);
+  if (offsetMs !== undefined) throw mustBe("offsetMs", "left out beside a cron expression", offsetMs);
+  return calendarOf(when);
 }
 
 function isAborted(error: unknown, signal: AbortSignal): boolean {

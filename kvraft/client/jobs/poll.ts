@@ -3,18 +3,17 @@
 //
 // The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`.
 // The poll's result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and
-// results also carry the job's age (creation.ts), if their sender knows it. All these keys expire. Clients of earlier
-// releases do not reply, and have no vote.
+// results also carry the job's age (creation.ts), if their sender knows it. All these keys expire.
 //
-// A poll that lasts over three seconds, for example on slow disks, is too inexact and is repeated. After three such
-// attempts the job goes on without a result.
+// Polls run beside the job, which never waits for one. A poll that lasts over three seconds, for example on slow disks,
+// is too inexact and is repeated, twice at most.
 
 import { isInQueue } from "../../commands.js";
 import type { Entry } from "../../entry.js";
-import type { JobClock } from "./clock.js";
+import { agree, type JobClock, type Reading } from "./clock.js";
 import type { JobCreation } from "./creation.js";
 import { codeOf } from "./reporter.js";
-import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
+import { fieldsOf, isTime, type JobStore } from "./store.js";
 
 /**
  * The interval at which a process checks its wall clock, and the lock holder looks for processes that have joined the
@@ -26,22 +25,11 @@ const POLL_INTERVAL_MS = 600_000;
 const DISPUTED_POLL_INTERVAL_MS = 60_000;
 const MAX_VOTERS = 64;
 const REPLY_WAIT_MS = 1500;
-/**
- * Asking the other processes for their time is retried if it takes longer than this: the delay makes their answers
- * inexact.
- */
 const MAX_POLL_MS = 3000;
 const MAX_ATTEMPTS = 3;
 const KEY_TTL_MS = 10_000;
 /** A watch for polls that has only fallen behind compaction starts again after this short pause. */
 const REWATCH_MS = 100;
-
-/** A process's clocks (clock.ts), as times of day in milliseconds since the Unix epoch. */
-interface Reply {
-  /** The filtered clock, which is the wall clock without its recent jumps. */
-  readonly steady: number;
-  readonly wall: number;
-}
 
 export class ClockPoll {
   readonly #store: JobStore;
@@ -50,15 +38,11 @@ export class ClockPoll {
   readonly #key: string;
   /** The job's processes at the last look, as their keys in the wait queue of the job's lock. */
   #members = new Set<string>();
-  #listedAt = -Infinity;
-  #polledAt = -Infinity;
-  #seenDisruptions = 0;
+  #nextPollAt = -Infinity;
+  #seenJumps = 0;
   #pollsStarted = 0;
-  /**
-   * The last poll that this process has replied to, the monotonic time of that reply, and the total of the machine's
-   * suspends at that time.
-   */
-  #replied: { readonly pollId: string; readonly at: number; readonly suspendedMs: number } | undefined;
+  /** The last poll that this process has replied to, and when it did so, by `JobClock.elapsed`. */
+  #replied: { readonly pollId: string; readonly at: number } | undefined;
 
   constructor(store: JobStore, clock: JobClock, creation: JobCreation) {
     this.#store = store;
@@ -67,22 +51,20 @@ export class ClockPoll {
     this.#key = `${store.prefix}.poll`;
   }
 
-  /** Makes the next `update` poll the other processes' clocks, even if the last poll is recent. */
-  reset(): void {
-    this.#listedAt = this.#polledAt = -Infinity;
+  /** Polls at once, and then whenever that is due, until `signal` is aborted. The holder of the job's lock calls it. */
+  async lead(signal: AbortSignal): Promise<void> {
+    this.#nextPollAt = -Infinity;
+    while (!signal.aborted) {
+      // A job can do without polls, as in a full store. If another error persists, the job's own calls report it.
+      await this.#pollIfDue(signal).catch(() => {});
+      await this.#store.runtime.clock.sleep(CHECK_INTERVAL_MS, signal).catch(() => {});
+    }
   }
 
-  /**
-   * Polls if a clock has jumped, a process has joined, or the last poll is old. Only the holder of the job's lock calls
-   * this.
-   */
-  async update(lastMs: number | undefined, signal: AbortSignal): Promise<void> {
-    const { clerk, prefix, runtime } = this.#store;
-    this.#clock.check();
-    const { disruptions } = this.#clock;
-    if (disruptions !== this.#seenDisruptions) this.reset();
-    const now = runtime.clock.now();
-    if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
+  /** Polls if a clock has jumped, a process has joined, or the last poll is old. */
+  async #pollIfDue(signal: AbortSignal): Promise<void> {
+    const { clerk, prefix } = this.#store;
+    const clock = this.#clock;
 
     // List the keys in the wait queue of the job's lock, of which each process has one. The listing must skip the job's
     // other keys, which begin with a dot. In ASCII, "/" is the next character after the dot, so the order is:
@@ -91,56 +73,63 @@ export class ClockPoll {
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
 
-    const isPollDue = now - this.#polledAt >= (this.#clock.isDisputed ? DISPUTED_POLL_INTERVAL_MS : POLL_INTERVAL_MS);
     const hasNewMember = members.some((key) => !this.#members.has(key));
-    if (isPollDue || hasNewMember) {
-      // The page may be filled with the keys of nested jobs ("a/b" under "a"). If it is cut off, assume another
-      // process.
-      const others = Math.max(members.length - 1, more ? 1 : 0);
-      if (others > 0) await this.#runPoll(others, lastMs, signal).catch(ignoreStoreFull);
-      this.#polledAt = now;
-    }
-
     this.#members = new Set(members);
-    this.#listedAt = now;
-    this.#seenDisruptions = disruptions;
+
+    clock.check();
+    const at = clock.elapsed();
+    if (!hasNewMember && clock.jumps === this.#seenJumps && at < this.#nextPollAt) return;
+    this.#seenJumps = clock.jumps;
+    this.#nextPollAt = at + DISPUTED_POLL_INTERVAL_MS;
+
+    // The page may be filled with the keys of nested jobs ("a/b" under "a"). If it is cut off, assume another process.
+    const expected = Math.max(members.length - 1, more ? 1 : 0);
+    const others = expected > 0 ? await this.#runPoll(expected, signal) : [];
+    const agrees = ({ steady, wall }: Reading): boolean => agree(steady, clock.offset) && agree(wall, clock.offset);
+    if (others.length > 0 && [clock.reading, ...others].every(agrees)) this.#nextPollAt = at + POLL_INTERVAL_MS;
   }
 
-  /** Asks the other processes for their clocks, waits for `expected` replies, and publishes the time that wins. */
-  async #runPoll(expected: number, lastMs: number | undefined, signal: AbortSignal): Promise<void> {
-    const { clerk, id, runtime } = this.#store;
+  /**
+   * Asks the other processes for their clocks, waits for `expected` replies, and publishes the time that wins. Resolves
+   * to the readings that were counted.
+   */
+  async #runPoll(expected: number, signal: AbortSignal): Promise<Reading[]> {
+    const { clerk, id } = this.#store;
+    const clock = this.#clock;
     const options = { ttlMs: KEY_TTL_MS, signal };
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
       const pollId = `${id}.${this.#pollsStarted}`;
       this.#pollsStarted++;
 
-      const beganAt = runtime.clock.now();
-      const { suspendedMs } = this.#clock;
+      const beganAt = clock.elapsed();
       await clerk.put(this.#key, JSON.stringify({ poll: pollId }), options);
       const replies = await this.#collect(pollId, beganAt, expected, signal);
-      this.#clock.check();
-
-      // After a slow poll or a suspend it is unknown from when the replies date.
-      if (runtime.clock.now() - beganAt > MAX_POLL_MS || this.#clock.suspendedMs !== suspendedMs) continue;
-
-      if (replies.size === 0) return;
+      if (clock.elapsed() - beganAt > MAX_POLL_MS) continue;
+      if (replies.size === 0) break;
 
       // The replies are taken to date from the middle of the poll, which turns their times of day into offsets.
-      const at = (beganAt + runtime.clock.now()) / 2;
-      const readings = [...replies.values()].map(({ steady, wall }) => ({ filtered: steady - at, wall: wall - at }));
-      // Only processes of 0.13.0 read `isConfirmed`.
-      const isConfirmed = this.#clock.decide(readings, lastMs);
-      const timeMs = Math.round(at + this.#clock.offset);
-      const result = { poll: pollId, timeMs, isConfirmed, voters: [...replies.keys()], ...this.#originFields(at) };
-      return clerk.put(this.#key, JSON.stringify(result), options);
+      const at = (beganAt + clock.elapsed()) / 2;
+      const readings = [...replies.values()].map(({ steady, wall }) => ({ steady: steady - at, wall: wall - at }));
+      clock.check();
+      clock.decide(readings);
+      const timeMs = Math.round(at + clock.offset);
+      const result = { poll: pollId, timeMs, voters: [...replies.keys()], ...this.#originFields(at) };
+      await clerk.put(this.#key, JSON.stringify(result), options);
+      return readings;
     }
+    return [];
   }
 
   /** Returns the times of day that the other processes have sent, by their ids. */
-  async #collect(pollId: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reply>> {
+  async #collect(
+    pollId: string,
+    beganAt: number,
+    expected: number,
+    signal: AbortSignal,
+  ): Promise<Map<string, Reading>> {
     const { clerk, prefix, runtime } = this.#store;
     const folder = `${prefix}.clock.`;
-    const replies = new Map<string, Reply>();
+    const replies = new Map<string, Reading>();
     const until = runtime.clock.now() + REPLY_WAIT_MS;
     for (let backoffMs = 10; replies.size < expected && runtime.clock.now() < until; backoffMs *= 2) {
       await runtime.clock.sleep(Math.min(backoffMs, until - runtime.clock.now()), signal);
@@ -188,13 +177,10 @@ export class ClockPoll {
     if (typeof pollId !== "string" || pollId.startsWith(`${id}.`)) return;
 
     this.#clock.check();
-    // A suspend since the reply has made its monotonic time meaningless.
-    if (this.#replied?.suspendedMs !== this.#clock.suspendedMs) this.#replied = undefined;
-
     if (isTime(timeMs)) return this.#adoptResult(entry, pollId, timeMs);
 
-    const at = this.#store.runtime.clock.now();
-    this.#replied = { pollId, at, suspendedMs: this.#clock.suspendedMs };
+    const at = this.#clock.elapsed();
+    this.#replied = { pollId, at };
     await clerk.put(`${prefix}.clock.${id}`, this.#encodeReply(pollId, at), { ttlMs: KEY_TTL_MS, signal });
   }
 
@@ -210,19 +196,19 @@ export class ClockPoll {
     this.#clock.adopt(timeMs - this.#replied.at);
   }
 
-  /** Returns the reply to a poll, with this process's clocks at the monotonic time `at`. */
+  /** Returns the reply to a poll, with this process's clocks at the moment `at`, as times of day. */
   #encodeReply(pollId: string, at: number): string {
-    const { filtered, wall } = this.#clock.reading;
+    const { steady, wall } = this.#clock.reading;
     return JSON.stringify({
       poll: pollId,
-      steady: Math.round(at + filtered),
+      steady: Math.round(at + steady),
       wall: Math.round(at + wall),
       ...this.#originFields(at),
     });
   }
 
   /**
-   * Returns the job's age at the monotonic time `at`, and its recorded start. An age means the same on every machine,
+   * Returns the job's age at the moment `at`, and its recorded start. An age means the same on every machine,
    * whatever its wall clock says.
    */
   #originFields(at: number): { ageMs?: number; originMs?: number } {

@@ -2,6 +2,7 @@
 
 import { emitWarning, KvraftError, realClockOf, visibleJson } from "../../../runtime/index.js";
 import { ClockSkewError, describeMs } from "./clock.js";
+import { periodLength, type Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
 
 /** A run is long once it has lasted both this many periods and this real time. */
@@ -32,12 +33,6 @@ const LOST_AGAIN =
   "the event loop, raise ttlMs above that time or move the work to a worker thread, and otherwise check that the " +
   "store is reachable";
 
-/** The wait for a period that is only a little late is shorter than this. */
-const NOTABLE_WAIT_MS = 10_000;
-const LEFT_WHILE_WAITING =
-  "it has stopped while it waited to trust the clock, so its overdue periods are left to the next start; " +
-  "keep a process running for three minutes";
-
 /** Returns the code of one of kvraft's errors, or "" for any other value. */
 export const codeOf = (error: unknown): string => (error instanceof KvraftError ? error.code : "");
 
@@ -51,18 +46,15 @@ export function isFatal(error: unknown): boolean {
   return cause !== undefined && codeOf(cause) !== "FILES_GONE";
 }
 
+type Warning = "retry" | "repeat" | "run" | "close";
+
 export class JobReporter {
   readonly #store: JobStore;
   readonly #onError: ((error: unknown) => void) | undefined;
-  /**
-   * The warnings that have been given: of a store's error, a repeated period, a long run, a slow `close`, and an
-   * unfinished wait.
-   */
-  readonly #warned = new Set<"retry" | "repeat" | "run" | "close" | "wait">();
-  /** When this process began to wait for its time of day to last, if it is waiting. */
-  #waitingSince: number | undefined;
+  /** The warnings that have been given: of a store's error, a repeated period, a long run, and a slow `close`. */
+  readonly #warned = new Set<Warning>();
   /** When the current run began, by the store's clock, which may follow fake timers, and by the real one. */
-  #run: { readonly at: number; readonly realAt: number } | undefined;
+  #run: { readonly at: number; readonly realAt: number; readonly dueMs: number } | undefined;
 
   constructor(store: JobStore, onError: ((error: unknown) => void) | undefined) {
     this.#store = store;
@@ -106,20 +98,9 @@ export class JobReporter {
     this.#warned.delete("repeat");
   }
 
-  onPlanned(mustWait: boolean): void {
-    this.#waitingSince = mustWait ? (this.#waitingSince ?? this.#store.runtime.clock.now()) : undefined;
-  }
-
-  /** Warns if this process has spent a while on a wait for its clock, and now leaves without having run the job. */
-  onTenureEnd(): void {
-    const waitedMs = this.#store.runtime.clock.now() - (this.#waitingSince ?? Infinity);
-    this.#waitingSince = undefined;
-    if (waitedMs >= NOTABLE_WAIT_MS) this.#warnOnce("wait", LEFT_WHILE_WAITING);
-  }
-
-  onRunStart(): void {
+  onRunStart(dueMs: number): void {
     const { clock } = this.#store.runtime;
-    this.#run = { at: clock.now(), realAt: realClockOf(clock).now() };
+    this.#run = { at: clock.now(), realAt: realClockOf(clock).now(), dueMs };
   }
 
   onRunEnd(): void {
@@ -127,10 +108,11 @@ export class JobReporter {
   }
 
   /** Warns if the current run is long. */
-  checkRun(periodMs: number): void {
+  checkRun(schedule: Schedule): void {
     if (this.#run === undefined) return;
     const { clock } = this.#store.runtime;
     const realMs = realClockOf(clock).now() - this.#run.realAt;
+    const periodMs = periodLength(schedule, this.#run.dueMs);
     if (realMs < LONG_RUN_MS || clock.now() - this.#run.at < LONG_RUN_PERIODS * periodMs) return;
     const advice = "give the calls in its function a timeout, or lengthen the period";
     this.#warnOnce("run", `a run has lasted ${describeMs(realMs)}, and later periods wait for it; ${advice}`);
@@ -149,7 +131,7 @@ export class JobReporter {
     await closing.finally(() => clock.clearTimeout(timer));
   }
 
-  #warnOnce(kind: "repeat" | "run" | "close" | "wait", what: string): void {
+  #warnOnce(kind: Warning, what: string): void {
     if (!this.#warned.has(kind)) this.#store.runtime.warn?.(this.#named(what));
     this.#warned.add(kind);
   }

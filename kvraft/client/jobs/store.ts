@@ -56,9 +56,4 @@ export function isStoreFull(error: unknown): boolean {
   return error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE");
 }
 
-/** Rethrows an error unless `isStoreFull`. A job must write its progress key, but can do without its other keys. */
-export function ignoreStoreFull(error: unknown): void {
-  if (!isStoreFull(error)) throw error;
-}
-
 export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);

@@ -21,7 +21,7 @@ export interface Tenure {
   readonly runSignal: AbortSignal;
   /** This process no longer waits for the current run to end, or for its progress to be stored. */
   readonly abandoned: AbortSignal;
-  /** Stops following the events above. */
+  /** Aborts `stop`, and stops following the events above. */
   end(): void;
 }
 
@@ -42,6 +42,7 @@ export function beginTenure(lock: Waiter, closing: AbortSignal, graceOver: Abort
   };
   const removers = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, onEvent));
   const end = (): void => {
+    stop.abort();
     for (const remove of removers) remove();
   };
 

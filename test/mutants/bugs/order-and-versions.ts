@@ -27,14 +27,14 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "job-runs-periods-before-its-creation",
     bug: "a job that was created by a clock that is behind catches up periods that never existed",
-    edits: [["kvraft/client/jobs/planner.ts", "position.nextMs < realMs", "false"]],
+    edits: [["kvraft/client/jobs/planner.ts", "nextMs < realMs", "false"]],
     scenario: "scheduled",
     sweep: 100,
   },
   {
     name: "job-repeats-a-finished-period",
     bug: "a job records a finished period as the next one, and runs it again",
-    edits: [["kvraft/client/jobs/every.ts", "nextMs: dueMs + periodMs }", "nextMs: dueMs }"]],
+    edits: [["kvraft/client/jobs/every.ts", "nextMs: schedule.periodAfter(dueMs) }", "nextMs: dueMs }"]],
     scenario: "scheduled",
     sweep: 20,
   },

@@ -107,6 +107,13 @@ module.exports = function register(test, timers, server) {
     assert.deepEqual(errors, []);
   });
 
+  scenario("a job runs once for each match of its calendar", async (kv) => {
+    const nightly = { cron: "0 3 * * *", timeZone: "Asia/Tokyo" };
+    kv.every("hours", nightly, ({ dueMs }) => kv.append("hours", `${new Date(dueMs).getUTCHours()} `));
+    timers.advance(3 * DAY);
+    assert.equal(await kv.get("hours"), "18 18 18 ");
+  });
+
   scenario("writes that are made while the store catches up keep their order", async (kv) => {
     await kv.put("log", "");
     timers.advance(HOUR);

@@ -32,6 +32,13 @@ for (const clerk of [node.clerk, client.clerk]) {
     });
   });
   assert.equal(Number(dueMs) % 100, 0);
+  const matchMs = await new Promise((resolve) => {
+    const job = clerk.every("calendar", { cron: "* * * * * *", timeZone: "Europe/Berlin" }, (run) => {
+      resolve(run.dueMs);
+      void job.close();
+    });
+  });
+  assert.equal(Number(matchMs) % 1000, 0);
 }
 await client.close();
 await node.close();

@@ -55,7 +55,7 @@ const notices = readdirSync(chunks)
   .flatMap((file) => readFileSync(`${chunks}/${file}`, "utf8").match(/^\/\*!\n[^]*(Copyright|License)/gm) ?? [])
   .join("");
 // The build has inlined these. msgpackr would also bring native code, which must not parse unauthenticated input.
-const inlined = ["@exodus/bytes", "commander", "jsonc-parser", "msgpackr", "prom-client"];
+const inlined = ["@exodus/bytes", "commander", "croner", "jsonc-parser", "msgpackr", "prom-client"];
 for (const name of inlined) {
   if (name in manifest.dependencies) throw new Error(`${name} is inlined, and need not be installed`);
   if (!notices.includes(`\n${name}@`)) throw new Error(`the copy of ${name} lacks its licence`);

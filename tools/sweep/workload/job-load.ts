@@ -2,7 +2,8 @@
 // wrong wall clock at times.
 //
 // Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest
-// period.
+// period. A runner that starts with a wrong clock has no evidence of that until a vote, so the job may then run a gap
+// early, and repeat periods after it has gone back to the present.
 
 import type { Job, JobRun } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
@@ -13,14 +14,14 @@ import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 /** The true time of day at the start of a run. */
 const START_MS = Date.UTC(2030, 0, 1);
 const POLL_MS = 20;
-/** After a wrong clock, a job may pause for this long, until the right time has lasted. */
-const MAX_DOUBT_MS = 135_000;
+/** After a wrong clock, a job may keep its old time for this long, until the correction has lasted. */
+const PROBATION_MS = 135_000;
 /** A period that is further than this from the job's lifetime can only come from a wrong clock. */
 const TOLERANCE_MS = 60_000;
 
 /** Returns the time that a plan's job adds to the liveness bound. */
 export function jobPauseMs({ jobLoad }: { readonly jobLoad?: JobPlan | undefined }): number {
-  return jobLoad !== undefined && jobLoad.clockErrors.length > 0 ? MAX_DOUBT_MS : 0;
+  return jobLoad !== undefined && jobLoad.clockErrors.length > 0 ? PROBATION_MS : 0;
 }
 
 export class JobLoad implements ScaleLoad {
@@ -35,6 +36,9 @@ export class JobLoad implements ScaleLoad {
   #progressedAtMs = -Infinity;
   /** The number of runs whose periods only a wrong clock explains. */
   #falseRuns = 0;
+  #hasStartedAhead = false;
+  /** Whether the job has reported that it has gone back to the present. */
+  #hasRewound = false;
   #missing: string | null = null;
 
   /** `makeProcess` returns a client machine whose wall clock is the given function. */
@@ -66,6 +70,7 @@ export class JobLoad implements ScaleLoad {
     await Promise.all(
       runners.map(async ({ atMs }, i) => {
         await sleepInChaos(this.#all, atMs);
+        if (i === 0) this.#hasStartedAhead = this.#errorMs > TOLERANCE_MS;
         const { clerk } = this.#processes[i] as ClientProcess;
         const onError = (error: unknown): void => this.#onError(i, error);
         this.#jobs.push(clerk.every("job", periodMs, (run) => this.#check(i, run), { offsetMs, ttlMs, onError }));
@@ -87,16 +92,20 @@ export class JobLoad implements ScaleLoad {
   #onError(runner: number, error: unknown): void {
     const isSkewReport = (error as { code?: string }).code === "CLOCK_SKEW" && this.#plan.clockErrors.length > 0;
     if (!isSkewReport) this.#all.failByWrite(`job runner ${runner}`, error, this.#all.clock.now());
+    if (String(error).includes("periods may run again")) this.#hasRewound = true;
   }
 
   #check(runner: number, { dueMs, token }: JobRun): void {
     const nowMs = this.#trueMs;
     const said = `runner ${runner} runs the period at ${dueMs - START_MS} ms`;
-    const isFalse = dueMs > nowMs + TOLERANCE_MS || dueMs < START_MS - TOLERANCE_MS;
+    const isEarly = dueMs > nowMs + TOLERANCE_MS;
+    if (isEarly && this.#hasStartedAhead) return;
+    const isFalse = isEarly || dueMs < START_MS - TOLERANCE_MS;
     const earlier = this.#tokens.get(dueMs);
     this.#tokens.set(dueMs, token);
-    if (earlier === undefined && !isFalse) this.#progressedAtMs = nowMs;
-    if (earlier !== undefined && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
+    const isRepeat = earlier !== undefined && !this.#hasRewound;
+    if (!isRepeat && !isFalse) this.#progressedAtMs = nowMs;
+    if (isRepeat && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
       this.#all.fail("jobOnce", `${said} with token ${token}, which token ${earlier} has finished`);
     }
     if (!isFalse) {

@@ -131,8 +131,10 @@ async function tell(runtime: Runtime, { byMs, atMs = 0, forMs }, age, restart, a
   const fromNowOn = machines.runs.filter((run) => run.atMs > lateMs);
   expect(fromNowOn).toHaveLength(2);
 
-  // 2. A fault that is over within two minutes runs no future period. It repeats none either.
-  if (forMs <= 2 * MINUTE && (isJump || age === "old")) {
+  // 2. A fault that is over within two minutes runs no future period. It repeats none either. But a process that starts
+  // with a clock that is ahead has no evidence of that until a vote, and takes the gap for downtime.
+  const startsAhead = byMs > 0 && (!isJump || restart === "while the clock is wrong");
+  if (forMs <= 2 * MINUTE && (isJump || age === "old") && !startsAhead) {
     expect(machines.runs.filter((run) => run.dueMs > run.atMs + 2000)).toEqual([]);
     expect(new Set(machines.runs.map(({ dueMs }) => dueMs)).size).toBe(machines.runs.length);
   }

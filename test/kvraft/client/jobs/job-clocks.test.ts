@@ -5,7 +5,8 @@ import { uptime } from "node:os";
 
 import { describe, expect, test } from "vitest";
 
-import { nextPeriod } from "../../../../kvraft/client/jobs/schedule.js";
+import { nextPeriod } from "../../../../kvraft/client/jobs/next-period.js";
+import { fixedScheduleOf } from "../../../../kvraft/client/jobs/schedule.js";
 import type { Clerk, EveryOptions, Job, JobRun } from "../../../../kvraft/index.js";
 import { Internal, realRuntime, type Runtime } from "../../../../runtime/index.js";
 import { simulate } from "../../../../sim/index.js";
@@ -77,7 +78,7 @@ function expectOnTime(s: Scene): void {
   expect(s.runs.filter(({ dueMs, atMs }) => Math.abs(atMs - dueMs) > 3000)).toEqual([]);
 }
 
-/** Lets the two minutes pass for which a job doubts a new time. */
+/** Lets the two minutes pass for which a job ignores a jump. */
 const settle = (s: Scene): Promise<void> => s.pass(7);
 
 /** Expects that the job has run every period since START once, and none early. */
@@ -130,13 +131,13 @@ describe("if the clock is set after the boot", () => {
 
   test.each([
     [false, range(1, 200)],
-    [true, [200]],
+    [true, [100, 200]],
   ])("an older job makes up its downtime (skipMissed: %s)", (skipMissed, expected) =>
     booted(async (s) => {
       await (await s.join(0, {}, HOUR)).job.close();
       s.skippedMs = 200.5 * HOUR;
       (await s.join(-100 * HOUR, { skipMissed }, HOUR)).wrongMs = 0;
-      await settle(s);
+      await s.pass(8);
       expect(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR)).toEqual(expected);
     }),
   );
@@ -148,7 +149,7 @@ describe("if the clock is set after the boot", () => {
     expect(uptimeMs).toBeLessThanOrEqual(uptime() * 1000);
   });
 
-  test("a wrong step that is undone during the wait for other processes runs no period early", () =>
+  test("a wrong step that is undone within a period runs no period early", () =>
     booted(async (s) => {
       await (await s.join()).job.close();
       const first = await s.join();
@@ -216,9 +217,9 @@ describe("a suspend that the runtime reports", () => {
       await s.pass(1.5);
       for (const { job } of right) await job.close();
       await s.pass(1);
-      s.suspendedMs += 3 * PERIOD;
-      await s.pass(2);
-      expect(s.periods).toEqual([1, 2, 3, 4, 5, 6, 7]);
+      s.suspendedMs += 2 * PERIOD;
+      await s.pass(1);
+      expect(s.periods).toEqual([1, 2, 3, 4, 5]);
     }));
 
   test.each(Array.from({ length: 16 }, (_, i) => i))("does not falsify a poll that began %d ms before", (delayMs) =>
@@ -233,7 +234,7 @@ describe("a suspend that the runtime reports", () => {
     }),
   );
 
-  test("does not make a long downtime of a job that has never run incredible", () =>
+  test("makes a job that has never run skip nothing", () =>
     scene(async (s) => {
       await s.join(0, { ttlMs: DAY });
       s.suspendedMs += 600 * PERIOD;
@@ -312,18 +313,19 @@ describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by
 });
 
 describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms behind", (behindMs) => {
-  test.each([1, 2])("runs no period from before its creation when one of %d others takes over", (others) =>
+  test("runs periods from before its creation only until the first vote, if another process takes over", () =>
     scene(async (s) => {
       const first = await s.join(-behindMs);
-      for (let i = 0; i < others; i++) await s.join();
+      for (let i = 0; i < 2; i++) await s.join();
       // The creator's lock ends before it has polled, as if its lease had run out.
       const { entries } = await s.clerk.list("every/job/", { after: "every/job//" });
       await s.clerk.delete(entries.sort((one, other) => one.created - other.created)[0]!.key);
+      const takenOverAtMs = s.now();
       first.wrongMs = 0;
       await s.pass(8.2);
-      expectCaughtUp(s);
-    }),
-  );
+      expect(s.runs.filter(({ dueMs, atMs }) => dueMs <= START && atMs > takenOverAtMs + 1000)).toEqual([]);
+      expect(s.periods.filter((period) => period > 0)).toEqual(range(1, 8));
+    }));
 
   test("catches up no such period if a majority forms only after its creator has left", () =>
     scene(async (s) => {
@@ -349,8 +351,9 @@ describe("a job whose creator sees its wall clock jump forward", () => {
       s.skippedMs = 10 * PERIOD;
       await s.join();
       await settle(s);
-      expect(s.periods).toEqual([1, 2, ...range(11, 19)]);
-      expect(s.reports.join()).toContain("from 2026-06-01T00:01:00.000Z to 2026-06-01T00:03:20.000Z will not run");
+      // The third period begins by the old time, before the two processes vote.
+      expect(s.periods).toEqual([1, 2, 3, ...range(11, 19)]);
+      expect(s.reports.join()).toContain("from 2026-06-01T00:01:20.000Z to 2026-06-01T00:03:20.000Z will not run");
     }));
 
   test("runs every period if the job is older than the jump is large", () =>
@@ -398,20 +401,71 @@ describe("a job whose creator sees its wall clock jump forward", () => {
 });
 
 describe("a job", () => {
-  test.each([
-    [PERIOD, 30 * PERIOD],
-    [DAY, DAY],
-  ])("of %d ms runs nothing early if the first process to restart is %d ms ahead", (periodMs, aheadMs) =>
+  test("is outvoted, and repeats the early periods on time, if the first process to restart is ahead", () =>
     scene(async (s) => {
-      await (await s.join(0, {}, periodMs)).job.close();
-      await s.runtime.clock.sleep(5000);
-      await s.join(aheadMs, {}, periodMs);
-      await s.runtime.clock.sleep(1000);
-      for (let i = 0; i < 2; i++) await s.join(0, {}, periodMs);
+      await (await s.join()).job.close();
+      await s.join(30 * PERIOD);
+      expect(s.periods).toEqual(range(1, 30));
+      s.runs.length = 0;
+      for (let i = 0; i < 2; i++) await s.join();
+      await s.pass(0.8);
+      s.runs.length = 0;
+      await s.pass(3.2);
+      expectOnTime(s);
+    }));
+
+  test("returns to its own clock two minutes after the process that has overruled it has left", () =>
+    scene(async (s) => {
+      const wrong = await s.join(DAY);
+      await s.join();
+      await s.pass(1);
+      await wrong.job.close();
+      await settle(s);
+      s.runs.length = 0;
       await s.pass(2);
-      expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2] : []);
+      expect(s.runs.map(({ dueMs, atMs }) => Math.round((atMs - dueMs) / 1000))).toEqual([0, 0]);
+    }));
+
+  test("keeps outvoting its holder, whose clock has jumped for good", () =>
+    scene(async (s) => {
+      const first = await s.join();
+      for (let i = 0; i < 2; i++) await s.join();
+      await s.pass(1);
+      first.wrongMs = DAY;
+      await s.pass(40.2);
+      expectOnTime(s);
+    }));
+
+  test("follows its clock although its machine is paused again and again", () =>
+    scene(async (s) => {
+      await s.join();
+      await s.pass(3);
+      for (let i = 0; i < 12; i++) {
+        s.skippedMs += 4000;
+        await s.pass(1);
+      }
+      expect(s.runs.at(-1).atMs - s.runs.at(-1).dueMs).toBeLessThan(6 * 4000);
+    }));
+
+  test.each([
+    ["was created in 1970", -START, 0],
+    ["was created in 2025", -200 * DAY, 0],
+    ["starts in 2098", 0, 72 * 365 * DAY],
+  ])("that %s makes up only the latest period, and says so", (_, creatorMs, successorMs) =>
+    scene(async (s) => {
+      await (await s.join(creatorMs)).job.close();
+      await s.join(successorMs);
+      expect([s.periods, s.reports]).toEqual([[successorMs / PERIOD], [expect.stringContaining("will not run")]]);
     }),
   );
+
+  test("that was down for nine years makes them up", () =>
+    scene(async (s) => {
+      await (await s.join(0, {}, 365 * DAY)).job.close();
+      s.skippedMs = 9 * 365 * DAY;
+      await s.join(0, {}, 365 * DAY);
+      expect([s.runs.length, s.reports]).toEqual([9, []]);
+    }));
 
   test("does not wait for other processes if it restarts just after a period has begun", () =>
     scene(async (s) => {
@@ -421,33 +475,40 @@ describe("a job", () => {
       expectOnTime(s);
     }));
 
-  test("catches up after a long outage that no process can explain", () =>
+  test.each([1, 3])("of %d processes runs an overdue period at once", (count) =>
     scene(async (s) => {
       await (await s.join()).job.close();
-      s.skippedMs = 200 * PERIOD;
+      s.skippedMs = 10 * PERIOD;
+      await Promise.all(range(1, count).map(() => s.join()));
+      expect([s.periods, s.reports]).toEqual([range(1, 10), []]);
+    }),
+  );
+
+  test("does not wait for the vote of a process that is silent", () =>
+    scene(async (s) => {
+      const first = await s.join(0, { ttlMs: HOUR });
       await s.join();
-      await s.join();
-      await s.pass(6);
-      expect(s.runs).toEqual([]);
-      await s.pass(1.2);
-      expectCaughtUp(s);
+      // This process queues for the job's lock, but answers only after many seconds.
+      s.server.clerk({ delayMs: 4000, timeOfDay: () => s.now() }).every("job", PERIOD, () => {}, { ttlMs: HOUR });
+      await s.runtime.clock.sleep(PERIOD - 200 - (s.now() - START));
+      await first.job.close();
+      await s.pass(0.2);
+      expect(s.runs).toEqual([{ dueMs: START + PERIOD, atMs: expect.closeTo(START + PERIOD, -2) }]);
     }));
 
   test.each([
-    [0, 499, 1],
-    [0, 502, 502],
-    [9, 990, 10],
-    [9, 1200, 1209],
-  ])("that has run %d times, and seems to have missed %d periods, goes on with period %d", (runs, missed, first) =>
+    [0, 600],
+    [9, 1200],
+  ])("that has run %d times makes up %d missed periods, and blames no clock", (runs, missed) =>
     scene(async (s) => {
       const { job } = await s.join();
       await s.pass(runs);
       await job.close();
       s.skippedMs = missed * PERIOD;
       await s.join();
-      await settle(s);
-      expect(s.periods.slice(runs)).toEqual(range(first, runs + missed + 7));
-      expect(s.reports).toEqual(first > runs + 1 ? [expect.stringContaining("will not run")] : []);
+      await s.pass(3.2);
+      expectCaughtUp(s);
+      expect(s.reports).toEqual([]);
     }),
   );
 
@@ -464,38 +525,12 @@ describe("a job", () => {
     }),
   );
 
-  test("does not count an earlier worker's wait for a clock that is far ahead of it", () =>
-    scene(async (s) => {
-      await (await s.join()).job.close();
-      s.skippedMs = 200 * PERIOD;
-      for (const wrongMs of [0, DAY]) {
-        const { job } = await s.join(wrongMs);
-        await s.runtime.clock.sleep(15_000);
-        await job.close();
-      }
-      // The periods that the earlier worker has doubted are real, and so are those of the next two minutes.
-      expect(s.periods).toEqual(range(1, 206));
-    }));
-
-  test("that skips missed periods does not count that wait for such a clock either", () =>
-    scene(async (s) => {
-      await (await s.join()).job.close();
-      s.skippedMs = 200 * PERIOD;
-      for (const wrongMs of [0, DAY]) {
-        const { job } = await s.join(wrongMs, { skipMissed: true });
-        await s.runtime.clock.sleep(15_000);
-        await job.close();
-      }
-      expect(s.periods).toEqual([206]);
-    }));
-
   test("that skips missed periods blames no clock for a long downtime", () =>
     scene(async (s) => {
       await (await s.join()).job.close();
       s.skippedMs = 2000 * PERIOD;
       await s.join(0, { skipMissed: true });
-      await settle(s);
-      expect([s.periods, s.reports]).toEqual([[2006, 2007], []]);
+      expect([s.periods, s.reports]).toEqual([[2000], []]);
     }));
 
   test.each([60_000, 120_000])("repeats no period after its clock was set back by %d ms", (aheadMs) =>
@@ -554,14 +589,6 @@ describe("a job", () => {
       expect(s.periods.filter((period) => period > 0)).toEqual(range(1, 22));
       expect(s.periods.filter((period) => period <= 0).length).toBeLessThanOrEqual(2 * 7);
       expect(s.reports[0]).toMatch(/minutes ahead of this machine's clock/);
-    }));
-
-  test("waits for other processes before it believes in a long outage", () =>
-    scene(async (s) => {
-      await (await s.join()).job.close();
-      for (const wrongMs of [30 * DAY, 0]) await s.join(wrongMs);
-      await s.pass(2.2);
-      expectOnTime(s);
     }));
 
   test("accepts a jump that lasts", () =>
@@ -634,9 +661,9 @@ describe("a changed schedule", () => {
     ["a later offset than an unknown one", undefined, 1, [24, 2], 12, 26],
     ["a shorter period than an unknown one", undefined, 0.5, [1, 0], 100.5, 100],
   ])("continues correctly with %s", (_, old, last, now, changedAt, expected) => {
-    const scheduleOf = ([period, offset]: number[]) => ({ periodMs: period! * HOUR, offsetMs: offset! * HOUR });
-    const stored = { version: 1, lastMs: last * HOUR, schedule: old && scheduleOf(old), nextMs: undefined, notes: {} };
-    expect(nextPeriod(scheduleOf(now), last * HOUR, stored, changedAt * HOUR) / HOUR).toBe(expected);
+    const scheduleOf = ([period, offset]: number[]) => fixedScheduleOf(period * HOUR, offset * HOUR);
+    const progress = { lastMs: last * HOUR, schedule: old && scheduleOf(old).stored };
+    expect(nextPeriod(scheduleOf(now), progress, changedAt * HOUR) / HOUR).toBe(expected);
   });
 
   test("is stored, so that periods missed after the change still run", () =>

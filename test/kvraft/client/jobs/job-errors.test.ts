@@ -122,21 +122,3 @@ test("a run that awaits its job's close is warned once, after five seconds", () 
     await clock.sleep(200);
     expect(warnings).toEqual([expect.stringContaining("call close() there without await")]);
   }));
-
-test("a worker that exits before it trusts its clock says that it has left periods undone", { tags: "slow" }, () =>
-  scene(async ({ kv, clock, warnings }) => {
-    const workFor = async (ms: number) => {
-      let runs = 0;
-      const job = kv.every("report", 60_000, () => runs++);
-      await clock.sleep(ms);
-      await job.close();
-      return runs;
-    };
-    expect([await workFor(70_000), warnings]).toEqual([1, []]);
-    await clock.sleep(200_000);
-    expect(await workFor(60_000)).toBe(0);
-    expect(warnings).toEqual([expect.stringContaining("keep a process running for three minutes")]);
-    expect(await workFor(180_000)).toBeGreaterThan(5);
-    expect(warnings).toHaveLength(1);
-  }),
-);
