@@ -72,6 +72,21 @@ function terminal(nodes: string) {
   return { cwd, type, run, serve, client, untilWell };
 }
 
+/**
+ * Kills the nodes of a new cluster, once each has stored the cluster's identity. That can take longer than the first
+ * writes, and a restore from a node without it is another cluster, to which no old node gives way.
+ */
+async function killOnceNamed(nodes: readonly Child[]): Promise<void> {
+  await Promise.all(nodes.map((node) => node.said("the cluster has its identity")));
+  await Promise.all(nodes.map((node) => node.kill()));
+}
+
+/** Expects a node to refuse its start. If it serves instead, the failure shows its log. */
+async function expectRefusal(node: Child): Promise<void> {
+  await until(WAIT_MS, "the node exits", () => !node.isRunning).catch(() => {});
+  expect(node.process.exitCode, node.tail).toBe(Exit.node);
+}
+
 /** Changes the stored text `from` in a node's first log file. */
 function damage(cwd: string, id: number, from: string): void {
   const folder = join(cwd, "kvraft-data", `node-${id}`, "kv");
@@ -149,7 +164,7 @@ test("the lost majority returns and refuses on both ports, and the operator goes
   await untilWell();
   await client.verify();
   await client.close();
-  await Promise.all(original.map((child) => child.kill()));
+  await killOnceNamed(original);
   await run("npx kvraft backup survivor.backup --from-dir kvraft-data/node-1");
   await run(`npx kvraft restore survivor.backup --nodes 1=${a} --data-dir rebuilt`);
   const survivor = serve(1, `1=${a}`, "rebuilt");
@@ -157,13 +172,14 @@ test("the lost majority returns and refuses on both ports, and the operator goes
 
   const serveWithEtcd = () => type(`npx kvraft serve --myid 2 --etcd-port ${etcdPort}`);
   for (const old of [serveWithEtcd(), serve(3)]) {
-    expect(await old.ended).toBe(Exit.node);
+    await expectRefusal(old);
     expect(old.stderr).toContain(`from before a restore of this cluster, which has answered at ${a}`);
   }
   expect(await run("npx kvraft get stock")).toBe("restored");
   await survivor.kill("SIGTERM");
   const again = serveWithEtcd();
-  expect([await again.ended, again.stdout]).toEqual([Exit.node, ""]);
+  await expectRefusal(again);
+  expect(again.stdout).toBe("");
 
   for (const line of SECTIONS.get(REFUSING)!) await run(line.replace("1=a:7001,2=b:7001,3=c:7001", nodes));
   for (const id of [1, 2, 3]) serve(id, nodes, "reunited");
@@ -189,7 +205,7 @@ test.for([
     await untilWell();
     await client.verify();
     await client.close();
-    await Promise.all(original.map((child) => child.kill()));
+    await killOnceNamed(original);
 
     await run("npx kvraft backup survivor.backup --from-dir kvraft-data/node-1");
     const steps = await run(`npx kvraft restore survivor.backup --nodes 1=${a} --data-dir rebuilt`);
