@@ -39,3 +39,29 @@ test("both releases take turns at a job in a full store, and run each period onc
   await makeLeader(newer, 2);
   expect(await older.clerk.get("every/prune/.last", LIMIT)).toBe(String(dues.at(-1)));
 });
+
+test.each([
+  ["this release", current, latest],
+  ["the latest release", latest, current],
+])("a process with a wrong clock is outvoted by a holder of %s", async (_, holding, joining) => {
+  const cluster = await MixedCluster.create({}, 1);
+  await cluster.startWith(current);
+  const reports: string[] = [];
+  const onError = (error: unknown) => void reports.push(String(error));
+  const runtime = { ...joining.load("kvraft").realRuntime(), timeOfDay: () => Date.now() + 3 * 86_400_000 };
+  await using right = holding.library.connect({ nodes: cluster.nodes });
+  await using wrong = joining.library.connect({ nodes: cluster.nodes, runtime });
+
+  const dues: number[] = [];
+  const join = ({ clerk }) => clerk.every("vote", PERIOD_MS, ({ dueMs }) => void dues.push(dueMs), { onError });
+  const holder = join(right);
+  await until(WAIT_MS, "the first run", () => dues.length > 0);
+  await using _successor = join(wrong);
+  await until(WAIT_MS, "the vote", () => reports.some((report) => report.includes("this machine is 3 days ahead")));
+  await holder.close();
+  const count = dues.length;
+  await until(WAIT_MS, "three more runs", () => dues.length >= count + 3);
+
+  expect(dues).toEqual(dues.map((_, i) => dues[0]! + i * PERIOD_MS));
+  expect(dues.at(-1)).toBeLessThan(Date.now() + 5000);
+});

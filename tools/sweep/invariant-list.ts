@@ -103,7 +103,7 @@ export const INVARIANTS = {
   expiryEntries: "expiries are batched, and proposed once",
   /**
    * Violated when a periodic job runs one period twice under the same fencing token, or repeats it after a later
-   * period, unless it has reported that a wrong clock makes it repeat periods.
+   * period, unless it has reported in between that a wrong clock makes it repeat periods.
    */
   jobOnce: "no period of a job runs twice",
   /**

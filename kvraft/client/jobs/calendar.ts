@@ -5,7 +5,7 @@ import type * as Croner from "croner";
 import { checkOptions, mustBe } from "../../../runtime/index.js";
 import type { CronSchedule, Schedule } from "./schedule.js";
 
-/** An expression that has no match after this time ends, like a single date, or never matches, like 30 February. */
+/** An expression must match before 1970 and after this time. A single date does not, nor does 30 February. */
 const FAR_FUTURE_MS = Date.UTC(2900, 0, 1);
 
 /** Loads croner at the first calendar, so that other programs start no slower. The bundler inlines this call. */
@@ -22,7 +22,7 @@ export function calendarOf(given: CronSchedule): Schedule {
 
   const periodAfter = (timeMs: number): number => askCroner(matches, "after", timeMs);
   const periodStart = (timeMs: number): number => askCroner(matches, "before", timeMs + 1);
-  if (Number.isNaN(periodAfter(FAR_FUTURE_MS))) {
+  if (Number.isNaN(periodStart(0)) || Number.isNaN(periodAfter(FAR_FUTURE_MS))) {
     throw mustBe("cron", "an expression that keeps matching, with no year and no day such as 30 February", cron);
   }
   return { stored: { cron, timeZone }, periodStart, periodAfter };

@@ -71,6 +71,10 @@ export class JobClock {
     return { steady: this.#steady, wall: this.#wall };
   }
 
+  get isOnProbation(): boolean {
+    return this.#probationEndsAt !== undefined;
+  }
+
   /** The difference between `now` and `elapsed`. */
   get offset(): number {
     return this.#overruling?.offset ?? this.#steady;
@@ -107,8 +111,7 @@ export class JobClock {
 
     this.jumps++;
     const jump = `the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`;
-    const isIgnored = this.#probationEndsAt !== undefined;
-    this.#onSkew(isIgnored ? `${jump}, which the job ignores for ${describeMs(PROBATION_MS)}` : jump);
+    this.#onSkew(this.isOnProbation ? `${jump}, which the job ignores for ${describeMs(PROBATION_MS)}` : jump);
   }
 
   /** Picks the time from this process's clocks and those of the others, and adopts it. */

@@ -300,8 +300,10 @@ export class JobRunner implements Job {
 }
 
 function scheduleOf(when: number | CronSchedule, offsetMs: number | undefined): Schedule {
-  if (typeof when === "string") throw mustBe("the schedule", 'milliseconds, or like { cron: "0 3 * * *" }', when);
-  if (typeof when !== "object" || when === null) return fixedScheduleOf(when, offsetMs);
+  if (typeof when === "number") return fixedScheduleOf(when, offsetMs);
+  if (Object.prototype.toString.call(when) !== "[object Object]") {
+    throw mustBe("the schedule", 'a number of milliseconds, or like { cron: "0 3 * * *" }', when);
+  }
   if (offsetMs !== undefined) throw mustBe("offsetMs", "left out beside a cron expression", offsetMs);
   return calendarOf(when);
 }

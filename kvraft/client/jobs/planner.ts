@@ -4,14 +4,15 @@
 //   evidence                                             response
 //   The last run lies over two minutes in the future.    The job *rewinds* to the present, and remembers that run.
 //   The time has then jumped up to the remembered run.   The job goes on from there, so that no downtime is lost.
+//   The clock shows an impossible date, as at a boot.    The job waits two minutes for it to be set, and then rewinds.
 //   Overdue periods lie before the job's creation.       The job skips them (creation.ts).
 //   The next period has an impossible date.              The job skips to the call of `every`.
 
 import { formatTimeOfDay, Internal } from "../../../runtime/index.js";
-import { agree, describeMs, PROBATION_MS, TOLERANCE_MS, type JobClock } from "./clock.js";
+import { agree, describeMs, PROBATION_MS, type JobClock } from "./clock.js";
 import type { JobCreation } from "./creation.js";
 import { nextPeriod } from "./next-period.js";
-import { hasRun, NOTE_NAMES, readProgress, writeProgress, type Position, type Progress } from "./progress.js";
+import { NOTE_NAMES, readProgress, writeProgress, type Position, type Progress } from "./progress.js";
 import type { JobReporter } from "./reporter.js";
 import { isSameSchedule, type Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
@@ -19,6 +20,7 @@ import type { JobStore } from "./store.js";
 /** No job is older than kvraft, and none is down for ten years. The second limit stops a clock that shows 2098. */
 const EARLIEST_MS = Date.UTC(2026, 0, 1);
 const MAX_DOWNTIME_MS = 3653 * 86_400_000;
+const AWAIT_CLOCK_MS = 2000;
 
 /** A position, and the report that is due once it is stored. */
 interface Choice {
@@ -45,14 +47,21 @@ export class JobPlanner {
 
   /**
    * Reads the progress, chooses the next period, and stores the position if it has changed. `version` is that of the
-   * stored progress. Resolves to null if another process has written the progress meanwhile.
+   * stored progress. Resolves to null if the caller must plan again.
    */
   async plan(signal: AbortSignal): Promise<{ position: Position; version: number } | null> {
     const { store, schedule, clock, reporter } = this.#parts;
     const { version: readVersion, progress } = await readProgress(store, signal);
     const nowMs = clock.now();
+    if (progress !== undefined && this.#awaitsClock(progress, nowMs)) {
+      await store.runtime.clock.sleep(AWAIT_CLOCK_MS, signal);
+      return null;
+    }
+
     const found = progress === undefined ? this.#create(nowMs) : this.#resume(progress, nowMs);
-    const { position, report } = this.#isInFuture(found, nowMs) ? this.#rewind(found, nowMs) : this.#skip(found, nowMs);
+    // After a small step back, a pause does less harm than running periods again.
+    const isInFuture = found.lastMs > nowMs + PROBATION_MS;
+    const { position, report } = isInFuture ? this.#rewind(found, nowMs) : this.#skip(found, nowMs);
 
     // A missing note counts as 0, so it differs from any recent time.
     const isStored =
@@ -101,10 +110,10 @@ export class JobPlanner {
     return { lastMs: schedule.periodStart(timeMs), nextMs: schedule.periodAfter(timeMs) };
   }
 
-  /** After a small step back, or one run that was early, a pause does less harm than running periods again. */
-  #isInFuture(position: Position, nowMs: number): boolean {
-    if (position.lastMs <= nowMs + PROBATION_MS) return false;
-    return !hasRun(position) || this.#parts.schedule.periodStart(position.lastMs - 1) > nowMs + TOLERANCE_MS;
+  /** Whether the job's time is impossible, unlike that of its last run, and may yet be corrected. */
+  #awaitsClock({ lastMs }: Progress, nowMs: number): boolean {
+    const { isFake, isOnProbation, startMs } = this.#parts.clock;
+    return !isFake && nowMs < EARLIEST_MS && lastMs >= EARLIEST_MS && (isOnProbation || nowMs < startMs + PROBATION_MS);
   }
 
   #rewind({ lastMs, rewoundFromMs = lastMs }: Position, nowMs: number): Choice {
@@ -134,8 +143,7 @@ export class JobPlanner {
     }
 
     // This process may exit during a probation, so it stores what the jump implies for its successor.
-    const { steady, wall } = clock.reading;
-    const createdMs = wall === steady ? -Infinity : creation.correctedMs(wall);
+    const createdMs = clock.isOnProbation ? creation.correctedMs(clock.reading.wall) : -Infinity;
     return { position: { ...position, rewoundFromMs, createdMs: createdMs > nextMs ? createdMs : undefined } };
   }
 
@@ -143,14 +151,16 @@ export class JobPlanner {
   #firstRealMs({ nextMs, createdMs, rewoundFromMs }: Position, nowMs: number): number {
     const { clock, creation, schedule, skipMissed } = this.#parts;
     const ifPast = (timeMs = Infinity): number => (timeMs <= nowMs ? timeMs : -Infinity);
-    if (ifPast(rewoundFromMs) > nextMs) return rewoundFromMs as number;
+    // The remembered run is repeated only if the job gets to it on time, and not by a jump.
+    const hasJumpedUp = ifPast(rewoundFromMs) > nextMs || (rewoundFromMs === nextMs && nextMs < nowMs - PROBATION_MS);
+    if (hasJumpedUp) return (rewoundFromMs as number) + 1;
 
     const correctedMs = Math.max(creation.correctedMs(clock.offset), ifPast(createdMs));
     if (correctedMs > nextMs) return ifPast(correctedMs);
 
-    // A process whose own date is early, as in a simulation, has nothing to compare with.
+    // If the process's own date is early too, as in a simulation, only the length of the downtime counts.
     const { startMs } = clock;
-    const isImpossible = startMs >= EARLIEST_MS && nextMs < Math.max(EARLIEST_MS, startMs - MAX_DOWNTIME_MS);
+    const isImpossible = nextMs < startMs - MAX_DOWNTIME_MS || (nextMs < EARLIEST_MS && startMs >= EARLIEST_MS);
     return isImpossible && !clock.isFake && !skipMissed ? schedule.periodStart(startMs) - 1 : -Infinity;
   }
 }

@@ -2,7 +2,7 @@
 
 import { emitWarning, KvraftError, realClockOf, visibleJson } from "../../../runtime/index.js";
 import { ClockSkewError, describeMs } from "./clock.js";
-import { periodLength, type Schedule } from "./schedule.js";
+import type { Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
 
 /** A run is long once it has lasted both this many periods and this real time. */
@@ -112,7 +112,7 @@ export class JobReporter {
     if (this.#run === undefined) return;
     const { clock } = this.#store.runtime;
     const realMs = realClockOf(clock).now() - this.#run.realAt;
-    const periodMs = periodLength(schedule, this.#run.dueMs);
+    const periodMs = schedule.periodAfter(this.#run.dueMs) - this.#run.dueMs;
     if (realMs < LONG_RUN_MS || clock.now() - this.#run.at < LONG_RUN_PERIODS * periodMs) return;
     const advice = "give the calls in its function a timeout, or lengthen the period";
     this.#warnOnce("run", `a run has lasted ${describeMs(realMs)}, and later periods wait for it; ${advice}`);

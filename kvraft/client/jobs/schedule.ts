@@ -40,11 +40,6 @@ function checkMilliseconds(name: string, value: number, min: number): void {
   if (!isCount(value) || value < min) throw mustBe(name, `an integer of at least ${min} (milliseconds)`, value);
 }
 
-/** Returns the length of the period that contains `timeMs`. */
-export function periodLength(schedule: Schedule, timeMs: number): number {
-  return schedule.periodAfter(timeMs) - schedule.periodStart(timeMs);
-}
-
 export function isSameSchedule({ stored: one }: Schedule, other: StoredSchedule | undefined): boolean {
   if (other === undefined) return false;
   if ("cron" in one) return "cron" in other && one.cron === other.cron && one.timeZone === other.timeZone;

@@ -129,7 +129,10 @@ test.each<[string, (clerk: Clerk) => unknown]>([
         Array.from({ length: 10_001 }, () => ["get", "k"]),
       ),
   ],
-  ['(milliseconds), not "60000"', (clerk) => clerk.every("job", "60000" as never, () => {})],
+  [
+    'a number of milliseconds, or like { cron: "0 3 * * *" }, not "60000"',
+    (clerk) => clerk.every("job", "60000" as never, () => {}),
+  ],
   ["the options of deleteRange", (clerk) => clerk.deleteRange("n", "o" as never)],
   ["the options of list", (clerk) => clerk.list("", 10 as never)],
   ["the job is missing", (clerk) => clerk.every("job", 1000, nothing)],

@@ -28,7 +28,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
   "a refused putIf returns a negative version": mutant(TOURS, "version: Math.abs(result)", "version: result"),
   "an error has another code": mutant(TOURS, 'super("NOT_INTEGER"', 'super("NOT_A_NUMBER"'),
   "an exact watch also reports longer keys": mutant(TOURS, "this.isExact = exact === true", "this.isExact = false"),
-  "a job ignores its offset": mutant(TOURS, "const { ttlMs, offsetMs = 0,", "const offsetMs = 0, { ttlMs,"),
+  "a job ignores its offset": mutant(TOURS, "scheduleOf(when, offsetMs);", "scheduleOf(when, void 0);"),
   "a traced call has no key": mutant(TOURS, 'key: typeof key === "string" ? key : void 0', "key: void 0"),
   "a transaction misses the change of a key that it has read": mutant(TOURS, RECORDED_READ, "(row === null && $&)"),
   "a transaction misses the creation of a key that it has read": mutant(TOURS, RECORDED_READ, "(row !== null && $&)"),

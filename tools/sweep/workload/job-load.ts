@@ -37,8 +37,6 @@ export class JobLoad implements ScaleLoad {
   /** The number of runs whose periods only a wrong clock explains. */
   #falseRuns = 0;
   #hasStartedAhead = false;
-  /** Whether the job has reported that it has gone back to the present. */
-  #hasRewound = false;
   #missing: string | null = null;
 
   /** `makeProcess` returns a client machine whose wall clock is the given function. */
@@ -92,7 +90,11 @@ export class JobLoad implements ScaleLoad {
   #onError(runner: number, error: unknown): void {
     const isSkewReport = (error as { code?: string }).code === "CLOCK_SKEW" && this.#plan.clockErrors.length > 0;
     if (!isSkewReport) this.#all.failByWrite(`job runner ${runner}`, error, this.#all.clock.now());
-    if (String(error).includes("periods may run again")) this.#hasRewound = true;
+    // Each time that the job goes back to the present, it may run each period once more.
+    if (String(error).includes("periods may run again")) {
+      this.#tokens.clear();
+      this.#latestDueMs = -Infinity;
+    }
   }
 
   #check(runner: number, { dueMs, token }: JobRun): void {
@@ -103,9 +105,8 @@ export class JobLoad implements ScaleLoad {
     const isFalse = isEarly || dueMs < START_MS - TOLERANCE_MS;
     const earlier = this.#tokens.get(dueMs);
     this.#tokens.set(dueMs, token);
-    const isRepeat = earlier !== undefined && !this.#hasRewound;
-    if (!isRepeat && !isFalse) this.#progressedAtMs = nowMs;
-    if (isRepeat && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
+    if (earlier === undefined && !isFalse) this.#progressedAtMs = nowMs;
+    if (earlier !== undefined && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
       this.#all.fail("jobOnce", `${said} with token ${token}, which token ${earlier} has finished`);
     }
     if (!isFalse) {

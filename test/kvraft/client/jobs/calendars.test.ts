@@ -103,14 +103,23 @@ describe("a calendar", () => {
     [{}, /^cron is missing/],
     [utc("0 0 30 2 *"), /keeps matching/],
     [utc("0 0 3 * * * 2099"), /keeps matching/],
-    [utc("2099-05-01T03:00:00"), /keeps matching/],
+    [utc("0 0 3 * * * 2027-2999"), /keeps matching/],
+    [utc("2950-05-01T03:00:00"), /keeps matching/],
     [{ cron: "0 3 * * *", timeZone: "Berlin" }, /^timeZone must be an IANA name/],
     [{ cron: "0 3 * * *", timeZone: "" }, /^timeZone must be/],
     [{ cron: "0 3 * * *", timezone: "Europe/Berlin" }, /timeZone/],
+    [{ cron: "0 3 * * *", tz: "Europe/Berlin" }, /use timeZone/],
+    [{ cron: "0 3 * * *", skipMissed: true }, /pass it in the options/],
+    [null, /^the schedule must be/],
     ["0 3 * * *", /like \{ cron: /],
   ])("%j throws at the call", async (schedule, message) => {
     const refusal = { code: "INVALID_ARGUMENT", message: expect.stringMatching(message) };
     await expect(runsOf(at(["01-09T00:00"], schedule))).rejects.toMatchObject(refusal);
+  });
+
+  test("says where a zone in the options belongs", async () => {
+    const shifts = at(["01-09T00:00"], utc("0 3 * * *"), { timeZone: "Europe/Berlin" });
+    await expect(runsOf(shifts)).rejects.toThrow("{ cron, timeZone }");
   });
 
   test("takes no offset", async () => {
@@ -153,6 +162,26 @@ describe("a deploy that changes the schedule", () => {
   ])("%s goes on with the right run", async (_, before, schedule, times, expected) => {
     const runs = await runsOf([["01-08T02:59:59", ...before], ...at(times, schedule)]);
     expect(runs).toEqual(["01-08T03:00", ...expected]);
+  });
+
+  // 11 January is a Monday, and all times are in UTC.
+  const newYork = (cron: string) => ({ cron, timeZone: "America/New_York" });
+  test.each([
+    [utc("0 2,22 * * *"), utc("30 2,22 * * 1-5"), "01-11T02:00", "01-11T10:00", "01-11T22:30"],
+    [utc("0 3 * * MON-FRI"), utc("0 3 * * MON-SAT"), "01-08T03:00", "01-08T10:00", "01-09T03:00"],
+    [utc("0 3 * * MON-FRI"), utc("0 3 * * *"), "01-08T03:00", "01-13T10:00", "01-09T03:00"],
+    [utc("0 3 * * MON"), utc("0 4 * * MON-WED"), "01-11T03:00", "01-11T03:30", "01-12T04:00"],
+    [utc("0 3 1 * *"), utc("0 3 1,10 * *"), "01-01T03:00", "01-02T00:00", "01-10T03:00"],
+    [utc("0 3 * * MON-FRI"), utc("*/5 9-17 * * 1-5"), "01-08T03:00", "01-08T08:00", "01-08T09:00"],
+    [utc("0 9-17 * * *"), utc("*/5 6-17 * * *"), "01-10T17:00", "01-11T08:52", "01-11T08:55"],
+    [utc("0 9-12 * * *"), utc("0 9-14 * * *"), "01-11T12:00", "01-11T12:10", "01-11T13:00"],
+    [utc("0 3 * * *"), newYork("0 3 * * *"), "01-11T03:00", "01-11T04:00", "01-12T08:00"],
+    [newYork("0 20 * * *"), utc("0 20 * * *"), "01-12T01:00", "01-12T02:00", "01-12T20:00"],
+    [utc("0 2 * * *"), newYork("0 21 * * *"), "01-11T02:00", "01-11T04:00", "01-12T02:00"],
+  ])("from %j to %j after a run at %s, at %s, goes on at %s", (old, schedule, ...times) => {
+    const [lastMs, nowMs, expectedMs] = times.map((time) => Date.parse(`2027-${time}Z`));
+    const progress = { lastMs, schedule: calendarOf(old).stored };
+    expect(new Date(nextPeriod(calendarOf(schedule), progress, nowMs))).toEqual(new Date(expectedMs));
   });
 
   test("takes the first new time after the creation, if the job has never run", async () => {

@@ -450,6 +450,7 @@ describe("a job", () => {
   test.each([
     ["was created in 1970", -START, 0],
     ["was created in 2025", -200 * DAY, 0],
+    ["was created in 1970, and starts in 2025", -START, -200 * DAY],
     ["starts in 2098", 0, 72 * 365 * DAY],
   ])("that %s makes up only the latest period, and says so", (_, creatorMs, successorMs) =>
     scene(async (s) => {
@@ -458,6 +459,40 @@ describe("a job", () => {
       expect([s.periods, s.reports]).toEqual([[successorMs / PERIOD], [expect.stringContaining("will not run")]]);
     }),
   );
+
+  test("runs nothing and skips nothing if its machine boots in 1970, and sets its clock soon", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      const booted = await s.join(-START);
+      await s.pass(1.5);
+      booted.wrongMs = 0;
+      await s.pass(7.7);
+      expectCaughtUp(s);
+      expect(s.reports).toEqual([expect.stringContaining("jumped")]);
+    }));
+
+  test("repeats a single early run at its true time", () =>
+    scene(async (s) => {
+      await (await s.join(0, {}, DAY)).job.close();
+      await (await s.join(DAY, {}, DAY)).job.close();
+      await s.join(0, { ttlMs: 2 * DAY }, DAY);
+      s.suspendedMs += DAY - PERIOD;
+      await s.pass(1);
+      expect(s.runs.map(({ dueMs, atMs }) => [dueMs, atMs >= dueMs])).toEqual([
+        [START + DAY, false],
+        [START + DAY, true],
+      ]);
+    }));
+
+  test("does not repeat its last run after a boot with a clock that is a few hours behind", () =>
+    scene(async (s) => {
+      await (await s.join(0, {}, DAY)).job.close();
+      s.skippedMs = DAY + HOUR;
+      await (await s.join(0, {}, DAY)).job.close();
+      (await s.join(-3 * HOUR, {}, DAY)).wrongMs = 0;
+      await s.pass(8);
+      expect(s.runs.map(({ dueMs }) => dueMs)).toEqual([START + DAY]);
+    }));
 
   test("that was down for nine years makes them up", () =>
     scene(async (s) => {
