@@ -47,7 +47,7 @@ async function follow(recipe: string, name: string, tasks: object[], forMs = 25_
     const clerk = cluster.clerk();
     const mail = openQueue(clerk, "acme/mail");
     if (!code.includes("send")) mail.work(send);
-    await run(forMs === 25_000 ? code : code.replace("86_400_000", "10_000"), {
+    await run(forMs === 25_000 ? code : code.replace("0 7 * * *", "*/10 * * * * *"), {
       openQueue,
       kv: clerk,
       mail,

@@ -7,6 +7,7 @@
 // - A shorter interval does not apply to the past. If a daily job becomes hourly at 9:30, it next runs at 10:00. If it
 //   had missed its daily run, it first catches up with a single run, for 9:00.
 
+import { localDateOf } from "../../../runtime/index.js";
 import { calendarOf } from "./calendar.js";
 import { hasRun, type Progress } from "./progress.js";
 import { fixedScheduleOf, isSameSchedule, type Schedule, type StoredSchedule } from "./schedule.js";
@@ -33,7 +34,8 @@ export function nextPeriod(schedule: Schedule, progress: Progress, nowMs: number
     return isChanged ? Math.max(firstMs, schedule.periodStart(nowMs)) : firstMs;
   }
 
-  const [newMs, oldMs] = [intervalOf(schedule, lastMs), intervalOf(old, lastMs)];
+  const newMs = intervalOf(schedule, lastMs);
+  const oldMs = intervalOf(old, lastMs);
   const hasCalendar = (zoneOf(schedule) ?? zoneOf(old)) !== undefined;
   if (newMs >= oldMs || (hasCalendar && isAbout(newMs, oldMs))) return firstMs;
 
@@ -51,8 +53,8 @@ function firstAfterRun(schedule: Schedule, old: Schedule | undefined, lastMs: nu
   const newZone = zoneOf(schedule) ?? zoneOf(old);
   if (newZone === undefined || !isAbout(intervalMs, DAY_MS)) return schedule.periodAfter(lastMs + intervalMs / 2);
 
-  const lastDate = dateOf(lastMs, zoneOf(old) ?? newZone);
-  while (dateOf(firstMs, newZone) <= lastDate) firstMs = schedule.periodAfter(firstMs);
+  const lastDate = localDateOf(lastMs, zoneOf(old) ?? newZone);
+  while (localDateOf(firstMs, newZone) <= lastDate) firstMs = schedule.periodAfter(firstMs);
   return firstMs;
 }
 
@@ -80,9 +82,4 @@ function parseStored(stored: StoredSchedule | undefined): Schedule | undefined {
 
 function zoneOf(schedule: Schedule | undefined): string | undefined {
   return schedule !== undefined && "timeZone" in schedule.stored ? schedule.stored.timeZone : undefined;
-}
-
-/** Returns the local date at `timeMs`, as a number that can be compared across zones. */
-function dateOf(timeMs: number, timeZone: string): number {
-  return Date.parse(`${new Date(timeMs).toLocaleDateString("en-US", { timeZone })} UTC`);
 }

@@ -17,8 +17,9 @@ import type { JobReporter } from "./reporter.js";
 import { isSameSchedule, type Schedule } from "./schedule.js";
 import type { JobStore } from "./store.js";
 
-/** No job is older than kvraft, and none is down for ten years. The second limit stops a clock that shows 2098. */
-const EARLIEST_MS = Date.UTC(2026, 0, 1);
+/** The start of 2026. No job is older than kvraft. */
+const EARLIEST_MS = 1_767_225_600_000;
+/** No job is down for ten years, so this stops a clock that shows 2098. */
 const MAX_DOWNTIME_MS = 3653 * 86_400_000;
 const AWAIT_CLOCK_MS = 2000;
 

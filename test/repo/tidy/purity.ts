@@ -19,6 +19,8 @@ const REAL_RUNTIME = [
   "runtime/retrying-fs.ts",
   "runtime/input/files.ts",
   "runtime/input/text.ts",
+  // It loads croner, and gives it dates. It reads no clock.
+  "runtime/cron.ts",
 ];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 
