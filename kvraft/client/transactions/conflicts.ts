@@ -40,10 +40,6 @@ export class Conflicts {
     return this.#lastOutdated;
   }
 
-  get hasConditions(): boolean {
-    return this.#conditions.length > 0;
-  }
-
   /** The read that has most likely caused the last conflict. If the transaction has only one read, it is that one. */
   get suspect(): Condition | RangeCondition | undefined {
     return this.#conditions.length === 1 ? this.#conditions[0] : this.lastOutdated;
@@ -57,7 +53,7 @@ export class Conflicts {
   /** Notes the reads of an attempt. How they differ from those of the previous attempt shows why that one failed. */
   recordReads(conditions: readonly (Condition | RangeCondition)[]): void {
     this.#lastOutdated = undefined;
-    if (this.hasConditions) this.#noteChanges(conditions);
+    if (this.#conditions.length > 0) this.#noteChanges(conditions);
     this.#conditions = conditions;
   }
 

@@ -4,31 +4,17 @@
 // commit. The key is *overloaded* for a while after a transaction has timed out in its turn.
 
 import { KeyMap } from "../../../runtime/index.js";
-import type { Condition, RangeCondition } from "../../commands.js";
 
 /** The weight of a new sample in the moving averages of a turn's duration. */
 const SAMPLE_WEIGHT = 1 / 4;
-
-/**
- * The commits to a key that have failed since the last one succeeded. If a waiter times out, this explains why the
- * transactions ahead of it took so long (timeout-cause.ts).
- */
-export interface LosingStreak {
-  readonly commits: number;
-  /** The read that was last found to be outdated, if that is known. It may be of another key. */
-  readonly outdated: Condition | RangeCondition | undefined;
-}
 
 /** A key for which transactions wait, with an estimate of how long a turn on it takes. */
 export class ContendedKey {
   readonly key: string;
   waiters = 0;
-  /** How many commits of its waiters have been answered. */
-  turns = 0;
   /** When the last turn ended, and so the current one began. */
   turnBeganAt = -Infinity;
   overloadedUntil = -Infinity;
-  losingStreak: LosingStreak | undefined;
   #meanMs = 0;
   #deviationMs = 0;
 
@@ -78,20 +64,6 @@ export class ContendedKeys {
     if (contended.waiters > 0) return;
 
     this.#byKey.delete(contended.key);
-    contended.losingStreak = undefined;
     if (now < contended.overloadedUntil) this.#lastOverloaded = contended;
-  }
-
-  /** Tells the waiters for `key` that a commit to it has failed, because the read `outdated` was changed. */
-  onCommitFailed(key: string, outdated: Condition | RangeCondition | undefined): void {
-    const contended = this.#byKey.get(key);
-    if (contended === undefined) return;
-    const streak = contended.losingStreak;
-    contended.losingStreak = { commits: (streak?.commits ?? 0) + 1, outdated: outdated ?? streak?.outdated };
-  }
-
-  onCommitted(key: string): void {
-    const contended = this.#byKey.get(key);
-    if (contended !== undefined) contended.losingStreak = undefined;
   }
 }

@@ -31,11 +31,11 @@
 import { onAbort, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { Call } from "../../../service/internal.js";
 import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
+import { show } from "../../errors.js";
 import { Conflicts } from "./conflicts.js";
 import { KeyWaiter, NOT_WAITING } from "./load-shedding.js";
 import { Locking, MAX_QUEUES } from "./locking.js";
-import { WARN_AFTER_ATTEMPTS, type SharedContention } from "./shared-contention.js";
-import { explainTimeout, type WaitKind } from "./timeout-cause.js";
+import { RANGE_ADVICE, WARN_AFTER_ATTEMPTS, type SharedContention } from "./shared-contention.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
 /**
@@ -64,16 +64,12 @@ export class Contender {
   readonly #locking: Locking;
   /** Decides whether to shed the transaction. Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
-  #waitKind: WaitKind = "key";
+  #waitsForRange = false;
   /** The commit that was last passed to `onHeld`. Undefined if there was none, or if a read of a key was held since. */
   #heldCommit: Call | undefined;
   /** The first `MAX_QUEUES` keys that the last attempt wrote. Only these are checked for wait queues. */
   #writtenKeys: readonly string[] = [];
   #attemptBeganAt: number;
-  /** How long the last attempt whose commit was answered took, without its wait for other transactions. */
-  #answeredAttemptMs = 0;
-  /** Whether the current attempt's commit has been answered. A retry then means that it failed. */
-  #isCommitAnswered = false;
   #hasWarned = false;
   #isOver = false;
 
@@ -103,48 +99,40 @@ export class Contender {
     const isRead = commit === undefined;
     const isBlocked = (key: string): boolean => !claim.isFirst(key) || (isRead && claim.followsWrite(key));
     const blockedKey = keys.findLast(isBlocked);
-    if (blockedKey !== undefined) this.#waitFor(blockedKey, "key");
+    if (blockedKey !== undefined) this.#waitFor(blockedKey);
   }
 
   /** Like `onHeld`, for a list. */
   onRangeHeld(prefix: string): void {
     this.#locking.release();
-    this.#waitFor(prefix, "range");
+    this.#waitFor(prefix, /* isRange */ true);
   }
 
   onCommitAnswered(): void {
     this.#conflicts.answeredCommits++;
-    this.#isCommitAnswered = true;
-    this.#answeredAttemptMs = this.#attemptMs;
-    if (this.#waiter === undefined) return;
-
-    // If the attempt has waited, only the time since its turn began counts.
-    this.#answeredAttemptMs = Math.min(this.#answeredAttemptMs, this.#waiter.turnSoFarMs);
-    this.#waiter.onCommitAnswered();
+    this.#waiter?.onCommitAnswered();
   }
 
-  /**
-   * Called when the transaction times out. Returns an explanation for the error if the transaction has contended for a
-   * key.
-   */
+  /** Called when the transaction times out. Returns what the error should say of its contention, if it has met any. */
   onTimeout(): string | undefined {
     const wait = this.#waiter?.onTimeout();
-    const othersQueueForKey = wait !== undefined && this.#shared.queues.hasQueue(wait.key);
-    const hasLostWithLocks = this.#locking.losses > 0;
-    return explainTimeout({
-      wait,
-      waitKind: this.#waitKind,
-      // The function may still read until it returns. So this is known only if it has got as far as a held commit.
-      isWriteOnly: this.#heldCommit !== undefined && !this.#conflicts.hasConditions,
-      // The transaction is still running, so all its commits that were answered have failed.
-      failedCommits: this.#conflicts.answeredCommits,
-      failedAttemptMs: this.#answeredAttemptMs,
-      outdated: this.#conflicts.suspect,
-      losesToTransactions: othersQueueForKey && !hasLostWithLocks,
-      isStarved: this.#locking.losses >= HOPELESS_LOSSES,
-      attemptMs: this.#attemptMs,
-      timeoutMs: this.#timeoutMs,
-    });
+    // The transaction is still running, so all its commits that were answered have failed.
+    const { answeredCommits: failedCommits, suspect } = this.#conflicts;
+    const isSlowItself = this.#attemptMs > this.#timeoutMs / 2;
+    if (wait === undefined && (failedCommits === 0 || isSlowItself)) return undefined;
+
+    const sentences: string[] = [];
+    if (wait !== undefined) {
+      const place = placeOf(wait.key, this.#waitsForRange);
+      sentences.push(`It contended for ${place}, for which ${wait.waiters} of this Clerk's transactions waited`);
+    }
+    const hasLostOnRange = failedCommits > 0 && suspect?.[ConditionAt.field] === RANGE;
+    if (failedCommits > 0) {
+      const place = suspect === undefined ? "a key or range" : placeOf(suspect[ConditionAt.key], hasLostOnRange);
+      sentences.push(`Other writers changed ${place}, so ${failedCommits} of its commits failed`);
+    }
+    sentences.push(hasLostOnRange ? RANGE_ADVICE : "Make fewer or quicker calls there, or raise timeoutMs");
+    return sentences.join(". ");
   }
 
   /**
@@ -206,7 +194,7 @@ export class Contender {
     this.#addWantedLocks(this.#conflicts.keysToQueueFor());
     const mustLock = this.#locking.lacksLocks && this.#mayQueue;
     if (mustLock) {
-      await this.#locking.acquire(this.#beganAt, signal, (key) => this.#waitFor(key, "lock"));
+      await this.#locking.acquire(this.#beganAt, signal, (key) => this.#waitFor(key));
       if (this.#locking.state === "holding") this.#waiter?.onLocked();
     }
 
@@ -224,10 +212,6 @@ export class Contender {
   /** Called once, when the transaction has committed or failed for good. */
   end(): void {
     this.#isOver = true;
-    // A commit that was answered and not retried has met no conflict.
-    if (this.#isCommitAnswered) {
-      for (const key of this.#writtenKeys) this.#shared.contendedKeys.onCommitted(key);
-    }
     this.#waiter?.end();
     this.#passOnLocks();
   }
@@ -245,14 +229,9 @@ export class Contender {
   }
 
   #onFailedAttempt(): void {
-    if (this.#isCommitAnswered) {
-      for (const key of this.#writtenKeys) this.#shared.contendedKeys.onCommitFailed(key, this.#conflicts.suspect);
-    }
-    this.#isCommitAnswered = false;
-
     const conflict = this.#conflicts.lastOutdated;
     if (conflict !== undefined) {
-      this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE ? "range" : "key");
+      this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE);
     }
 
     this.#locking.onFailedAttempt();
@@ -286,12 +265,12 @@ export class Contender {
   }
 
   /** Records that the transaction now waits for a key, which makes it subject to load shedding. */
-  #waitFor(key: string, kind: WaitKind): void {
+  #waitFor(key: string, isRange = false): void {
     // A read that the function did not await may be sent again after the transaction has ended.
     if (this.#isOver) return;
 
-    // The `KeyWaiter` of a shed transaction ignores further waits. The kind must keep describing the same wait.
-    if (!this.#isShed) this.#waitKind = kind;
+    // The `KeyWaiter` of a shed transaction ignores further waits. The flag must keep describing the same wait.
+    if (!this.#isShed) this.#waitsForRange = isRange;
     this.#waiter ??= new KeyWaiter(this.#clock, this.#shared.contendedKeys, key, {
       beganAt: this.#beganAt,
       timeoutMs: this.#timeoutMs,
@@ -314,8 +293,7 @@ export class Contender {
    * Whether an earlier call of this clerk is about to write the key, or in the range, that the transaction waits for.
    */
   #followsWrite(keyOrPrefix: string): boolean {
-    const isPrefix = this.#waitKind === "range";
-    return this.#order.claim.followsWrite(keyOrPrefix, isPrefix);
+    return this.#order.claim.followsWrite(keyOrPrefix, this.#waitsForRange);
   }
 
   /** Estimates how many turns the transaction needs once its wait for `key` is over. */
@@ -351,6 +329,10 @@ export class Contender {
   #addWantedLocks(keys: readonly string[]): boolean {
     return keys.length > 0 && this.#mayQueue && this.#locking.want(keys);
   }
+}
+
+function placeOf(key: string, isPrefix: boolean): string {
+  return `${isPrefix ? "the keys under" : "the key"} ${show(key)}`;
 }
 
 async function untilAborted(signal: AbortSignal): Promise<void> {

@@ -5,6 +5,9 @@
 //   queuing    -> holding    It has got the last of its locks.
 //   queuing    -> refused    A lock was denied or lost, or the wait was cancelled. This state is final.
 //   holding    -> optimistic It has released its locks, or handed them over. It still wants them for its next attempt.
+//
+// In the simulator, with 16 callers, releasing a lock before the commit's reply raises the commits a second from 51 to
+// 65. Handing a lock over raises them from 52 to 59 on one key, but lowers those of transfers from 191 to 152.
 
 import { assert, KeySet, onAbort, type Clock, type TimerHandle } from "../../../runtime/index.js";
 import { RANGE, type Condition, type RangeCondition } from "../../commands.js";

@@ -5,12 +5,14 @@ import { RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
 import { ContendedKeys } from "./contended-keys.js";
 import { HeldCommits } from "./held-commits.js";
-import { RANGE_ADVICE } from "./timeout-cause.js";
 import { WaitQueues, type ContentionStore } from "./wait-queues.js";
 
 /** A transaction that has run this often causes a warning. A clerk gives one for each key, up to a maximum. */
 export const WARN_AFTER_ATTEMPTS = 20;
 const MAX_WARNINGS = 10;
+/** Ranges have no wait queues. But if all writers of a range also write one common key, they take turns on that key. */
+export const RANGE_ADVICE =
+  "Transactions take no turns on a range, so let each writer there use a transaction that also writes one key that this one reads";
 
 export class SharedContention {
   readonly store: ContentionStore;

@@ -238,15 +238,15 @@ describe("load shedding", () => {
 });
 
 describe("the error of a transaction", () => {
-  test("that times out in a queue names the key, the waiters and incrementOnCommit", () =>
+  test("that times out in a queue names the key and the waiters", () =>
     forSeeds(1, async (runtime) => {
       const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
       // The second round shows that the waiters of the first are no longer counted.
       for (const callers of [20, 10]) {
         const buy = (): Promise<void> => clerk.transaction((tx) => add(tx, "stock"), { timeoutMs: 50 });
         const errors = await errorsOf(Array.from({ length: callers }, buy));
-        for (const { message } of errors) expect(message).toMatch(/within 50 ms.*"stock".*incrementOnCommit/);
-        expect(errors.at(-1)?.message).toContain(`${callers - 1} of this Clerk's transactions were waiting`);
+        for (const { message } of errors) expect(message).toMatch(/within 50 ms.*"stock".*raise timeoutMs/);
+        expect(errors.at(-1)?.message).toContain(`${callers - 1} of this Clerk's transactions waited`);
       }
     }));
 
@@ -267,7 +267,7 @@ describe("the error of a transaction", () => {
       for (const { message } of errors) expect(message).toContain('"stock"');
     }));
 
-  test("that times out at a lock for which other clerks keep queuing advises incrementOnCommit", () =>
+  test("that times out at a lock for which other clerks keep queuing names the key", () =>
     forSeeds(1, async (runtime) => {
       const [clerk, ...others] = (await startClerks(runtime, 9)) as [Clerk, ...Clerk[]];
       const sell = (tx: Transaction): Promise<void> => add(tx, "stock");
@@ -278,7 +278,7 @@ describe("the error of a transaction", () => {
       // The first transactions find the wait queue, and a lucky one may commit in time.
       while (errors.length < 4) errors.push(...(await errorsOf([clerk.transaction(sell, { timeoutMs: 50 })])));
       await Promise.all(selling);
-      expect(errors.at(-1)?.message).toMatch(/"stock" behind the transactions of other Clerks.*incrementOnCommit/);
+      expect(errors.at(-1)?.message).toContain('It contended for the key "stock", for which 1 of this Clerk');
     }));
 
   const WRITES: Record<string, (clerk: Clerk) => Promise<unknown>> = {
@@ -313,37 +313,12 @@ describe("the error of a transaction", () => {
       };
       for (const timeoutMs of timeouts) {
         const [error] = await errorsOf([clerk.transaction(copy, { timeoutMs })]);
-        // An attempt takes 15 to 20 ms, and is blamed if it takes over half of the timeout. In between, the seed
-        // decides.
-        const tookMs = Number(/One attempt took (\d+) ms/.exec(error?.message)?.[1]);
-        const isSlow = timeoutMs < 30 || (timeoutMs <= 40 && 2 * tookMs >= timeoutMs - 1);
-        const cause = isSlow ? "One attempt took .* after another writer" : "Other writers";
-        expect(error?.message).toMatch(new RegExp(`within ${timeoutMs} ms. ${cause} changed ${place}`));
-        expect(error?.message).not.toContain("incrementOnCommit");
+        expect(error?.message).toMatch(new RegExp(`Other writers changed ${place}, so \\d+ of its commits failed`));
       }
     }),
   );
 
-  test("that keeps losing while it holds the lock says that the writers do not wait", () =>
-    forSeeds(1, async (runtime) => {
-      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
-      const starve: Body = (tx) => add(tx, "stock").then(() => other.put("stock", "0"));
-      const [error] = await errorsOf([clerk.transaction(starve, { timeoutMs: 400 })]);
-      expect(error?.message).toMatch(/Other writers changed the key "stock".*do not wait for its turn, so pause them/);
-    }));
-
-  test.each(["totalOnly", "listsItems"])("that loses to others of the shape %s blames no plain write", (shape) =>
-    forSeeds(1, async (runtime) => {
-      const clerks = await startClerks(runtime, 6);
-      const body: Body = (tx) => SHAPES[shape]!(tx, "");
-      const errors = await errorsOf(clerks.map((clerk) => clerk.transaction(body, { timeoutMs: 45 })));
-      const blames = errors.filter(({ message }) => message.includes("Other writers"));
-      expect(blames).not.toEqual([]);
-      for (const { message } of blames) expect(message).toMatch(/commits failed. Make fewer writes there, or raise/);
-    }),
-  );
-
-  test("that is too slow to run twice blames its own attempt for one conflict", () =>
+  test("that is too slow to run twice counts its one failed commit", () =>
     forSeeds(1, async (runtime) => {
       const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
       const slow = async (tx: Transaction): Promise<void> => {
@@ -352,49 +327,31 @@ describe("the error of a transaction", () => {
         tx.put("stock", "2");
       };
       const [error] = await errorsOf([clerk.transaction(slow, { timeoutMs: 1000 })]);
-      expect(error?.message).toMatch(/within 1000 ms. One attempt took 6\d\d ms.*Make the transaction quicker/);
+      expect(error?.message).toMatch(
+        /within 1000 ms. Other writers changed the key "stock", so 1 of its commits failed/,
+      );
     }));
 
-  test.each([
-    ["keeps losing", Infinity, /"stock" behind transactions that keep losing to other writers of the key "price"/],
-    ["has committed after its losses", 5, /"stock", for which \d+ of this Clerk's transactions were waiting/],
-  ])("that waits behind one that %s says so", (_, losses, cause) =>
-    forSeeds(1, async (runtime) => {
-      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
-      let attempts = 0;
-      const sell = async (tx: Transaction): Promise<void> => {
-        await Promise.all([tx.get("price"), add(tx, "stock")]);
-        if (++attempts <= losses) await other.put("price", "1");
-      };
-      const errors = await errorsOf(Array.from({ length: 30 }, () => clerk.transaction(sell, { timeoutMs: 200 })));
-      expect(errors.at(-1)?.message).toMatch(cause);
-    }),
-  );
-
-  test("that times out behind a plain write blames that call, however many transactions wait", () =>
+  test("that times out behind a plain write names the key", () =>
     forSeeds(1, async (runtime) => {
       const clerk = oneServer(runtime).clerk({ delayMs: 100 });
       const put = clerk.put("stock", "1");
       const buy = (): Promise<void> => clerk.transaction((tx) => add(tx, "stock"), { timeoutMs: 50 });
       const errors = await errorsOf([buy(), buy(), buy()]);
       expect(errors).toHaveLength(3);
-      for (const { message } of errors) {
-        expect(message).toContain('It waited for earlier calls of this Clerk on the key "stock"');
-        expect(message).not.toContain("incrementOnCommit");
-      }
+      for (const { message } of errors) expect(message).toContain('It contended for the key "stock"');
       await put;
     }));
 
   test.each<[string, Body]>([
     ["puts", (tx) => tx.put("stock", "0")],
     ["increments", (tx) => incrementOnCommit(tx, "stock")],
-  ])("that only %s, and times out in a queue, does not advise incrementOnCommit", (_, body) =>
+  ])("that only %s, and times out in a queue, names the key", (_, body) =>
     forSeeds(1, async (runtime) => {
       const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
       const readers = Array.from({ length: 10 }, () => clerk.transaction((tx) => add(tx, "stock")));
       const [error] = await errorsOf([clerk.transaction(body, { timeoutMs: 50 }), ...readers]);
-      expect(error?.message).toMatch(/"stock", for which \d+ of this Clerk's transactions were waiting/);
-      expect(error?.message).not.toContain("incrementOnCommit");
+      expect(error?.message).toMatch(/"stock", for which \d+ of this Clerk's transactions waited/);
     }),
   );
 
