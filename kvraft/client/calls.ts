@@ -59,7 +59,7 @@ export async function readEntry(
 // ---- The options of a request ---------------------------------------------------------------------------------------
 
 /**
- * Transactions that keep conflicting on a key take turns by means of a *contention lock* (transactions/contention.ts).
+ * Transactions that keep conflicting on a key take turns by means of a *contention lock* (transactions/contention/).
  * The lock's name is the key plus this suffix, so that permissions by prefix cover it. Each waiter for the lock has a
  * key of the form `locks/KEY/.transactions/WAITER`, which `requestOptionsOf` must recognize.
  */

@@ -33,7 +33,7 @@ import { observe } from "./locks/observe.js";
 import { deleteRange } from "./ranges/delete-range.js";
 import { list } from "./ranges/ranges.js";
 import { scan } from "./ranges/scan.js";
-import { compare } from "./transactions/compare.js";
+import { compare } from "./compare.js";
 import { runTransaction } from "./transactions/transaction.js";
 import { copyIfBytes, lifetimeOf, putOf } from "./values.js";
 import { exactSource, follow } from "./watches/follow.js";

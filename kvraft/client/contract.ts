@@ -11,7 +11,7 @@ import type {
   PutOptions,
   TransactionOptions,
 } from "./call-options.js";
-import type { Comparison, TxnOp, TxnResult } from "./transactions/compare.js";
+import type { Comparison, TxnOp, TxnResult } from "./compare.js";
 import type { Followed, FollowOptions } from "./watches/follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
 import type { CronSchedule } from "./jobs/schedule.js";

@@ -22,7 +22,7 @@ import { lockStoreOf } from "./lock-store.js";
 import { LockQueue, type LockStore } from "./locks/lock.js";
 import { sizeOf } from "./request-size.js";
 import { traceCall } from "./tracing.js";
-import { SharedContention } from "./transactions/shared-contention.js";
+import { SharedContention } from "./transactions/contention/shared-contention.js";
 import type { TransactionContext } from "./transactions/interfaces.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { Watches } from "./watches/watch.js";

@@ -46,7 +46,7 @@ const OF_THE_LIBRARY: Reasons = {
   "kvraft/client/transactions/late-work.ts": {
     ENDLESS_READS: "Reads change nothing, and a write after them fails the transaction.",
   },
-  "kvraft/client/transactions/shared-contention.ts": {
+  "kvraft/client/transactions/contention/shared-contention.ts": {
     "still retries": "A starving transaction commits nothing wrong, and commits once the other writers pause.",
   },
   "labrpc/refusals.ts": {

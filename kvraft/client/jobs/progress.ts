@@ -4,7 +4,7 @@
 // next period, and repeats that number. Early releases stored only `.last`, and so does a job in a full store. So
 // `.schedule` may be missing, or have another number.
 
-import type { TxnOp } from "../transactions/compare.js";
+import type { TxnOp } from "../compare.js";
 import type { Schedule, StoredSchedule } from "./schedule.js";
 import { fieldsOf, isStoreFull, isTime, type JobStore } from "./store.js";
 

@@ -2,7 +2,7 @@
 
 import { KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
-import type { Comparison, TxnResult, TxnOp } from "../transactions/compare.js";
+import type { Comparison, TxnResult, TxnOp } from "../compare.js";
 import type { LockQueue } from "../locks/lock.js";
 import type { WatchOptions } from "../watches/watch.js";
 

@@ -5,7 +5,7 @@ import type { Entry } from "../../entry.js";
 import type { RangeOptions } from "../call-options.js";
 import type { StoreClient } from "../calls.js";
 import type { Lifetime } from "../values.js";
-import type { SharedContention } from "./shared-contention.js";
+import type { SharedContention } from "./contention/shared-contention.js";
 
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the

@@ -3,8 +3,8 @@
 //
 // The client *holds* a request, and does not send it yet, while an earlier call of the Clerk on the same keys is in
 // flight (service/client/key-order.ts). The `Contender` hears of such waits. Two checks spare the log a commit that is
-// bound to fail: a read may have missed a write of this Clerk (stale-reads.ts), or an earlier transaction may change
-// what a held commit has read (held-commits.ts).
+// bound to fail: a read may have missed a write of this Clerk (contention/stale-reads.ts), or an earlier transaction
+// may change what a held commit has read (contention/held-commits.ts).
 
 import type { Call, InternalCallOptions, Span as KeysAndPrefixes } from "../../../service/internal.js";
 import { isIncrementRefusal, OpAt, QueryKind, TransactionAt } from "../../commands.js";
@@ -12,9 +12,9 @@ import type { Compacted, EntryResult, ListResult, Refusal, ResultOf } from "../.
 import { accepted, onlyKeyOf, query, submit } from "../calls.js";
 import { listQueryOf, type Range } from "../ranges/ranges.js";
 import { keysThatNeedTurns, type Commit } from "./commit.js";
-import type { Contender } from "./contention.js";
+import type { Contender } from "./contention/contender.js";
 import type { TransactionContext } from "./interfaces.js";
-import { StaleReads } from "./stale-reads.js";
+import { StaleReads } from "./contention/stale-reads.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { errorOfIncrement } from "./write-buffer.js";
 

@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from "../mutant.js";
 
-const CONTENDER = "kvraft/client/transactions/contention.ts";
-const SHEDDING = "kvraft/client/transactions/load-shedding.ts";
+const CONTENDER = "kvraft/client/transactions/contention/contender.ts";
+const SHEDDING = "kvraft/client/transactions/contention/load-shedding.ts";
 
 const tested = (name: string, bug: string, edit: Edit): Mutant => ({
   name,

@@ -1,8 +1,8 @@
 // Finds out on which keys a transaction conflicts. The reply to a failed commit does not say that, so the conditions of
 // consecutive attempts are compared. A condition says that a key or range is unchanged since the attempt read it.
 
-import { KeyMap, KeySet } from "../../../runtime/index.js";
-import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
+import { KeyMap, KeySet } from "../../../../runtime/index.js";
+import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../../commands.js";
 
 /** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
 const MAX_OPTIMISTIC_ATTEMPTS = 3;

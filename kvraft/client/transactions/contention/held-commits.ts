@@ -1,9 +1,9 @@
 // Cancels commits that are bound to fail, before they are sent. A commit is *held* while the Clerk has not sent it,
 // because it must wait for earlier calls on its keys (service/client/key-order.ts).
 
-import { getOrMake, KeyMap } from "../../../runtime/index.js";
-import { endEarly, type Call } from "../../../service/internal.js";
-import type { Condition, RangeCondition, SimpleOp } from "../../commands.js";
+import { getOrMake, KeyMap } from "../../../../runtime/index.js";
+import { endEarly, type Call } from "../../../../service/internal.js";
+import type { Condition, RangeCondition, SimpleOp } from "../../../commands.js";
 
 /** Ends a cancelled commit. It never reaches a caller. */
 const CANCELLED = new Error("this commit was cancelled before it was sent");

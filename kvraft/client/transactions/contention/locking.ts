@@ -1,5 +1,5 @@
 // The advisory locks of one transaction, by which it takes its turn in the wait queues of keys (wait-queues.ts).
-// contention.ts decides which locks the transaction wants. `Locking` acquires and releases them, in these states:
+// contender.ts decides which locks the transaction wants. `Locking` acquires and releases them, in these states:
 //
 //   optimistic -> queuing    It wants a lock that it does not hold.
 //   queuing    -> holding    It has got the last of its locks.
@@ -9,8 +9,8 @@
 // In the simulator, with 16 callers, releasing a lock before the commit's reply raises the commits a second from 51 to
 // 65. Handing a lock over raises them from 52 to 59 on one key, but lowers those of transfers from 191 to 152.
 
-import { assert, KeySet, onAbort, type Clock, type TimerHandle } from "../../../runtime/index.js";
-import { RANGE, type Condition, type RangeCondition } from "../../commands.js";
+import { assert, KeySet, onAbort, type Clock, type TimerHandle } from "../../../../runtime/index.js";
+import { RANGE, type Condition, type RangeCondition } from "../../../commands.js";
 import type { AcquiredLock, WaitQueues } from "./wait-queues.js";
 
 /** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */

@@ -8,10 +8,10 @@
 // count, or they would keep each other queuing long after the last reader has gone. Each waiter publishes its kind as
 // the value with which it requests the lock.
 
-import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../runtime/index.js";
-import { LOCKS } from "../../commands.js";
-import { LOCK_SUFFIX } from "../calls.js";
-import type { Lock, LockOptions } from "../locks/lock.js";
+import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../../runtime/index.js";
+import { LOCKS } from "../../../commands.js";
+import { LOCK_SUFFIX } from "../../calls.js";
+import type { Lock, LockOptions } from "../../locks/lock.js";
 
 /** A clerk whose transactions never conflict checks for a wait queue on every fourth commit to a key. */
 const CHECK_INTERVAL = 4;

@@ -11,7 +11,7 @@
 //     clerk A's call order                             A1  ←  A2
 //
 // A1 waits in the queue, behind other clerks. A2 waits in its own clerk, behind an earlier call on the key
-// (transaction-order.ts). A read or commit that waits in the clerk, and so has not been sent, is *held*.
+// (../transaction-order.ts). A read or commit that waits in the clerk, and so has not been sent, is *held*.
 //
 // B1 waits for nothing. It has its *turn*, which lasts until the reply to its commit.
 //
@@ -28,15 +28,15 @@
 //     onCommitAnswered
 //     beforeRetry or end
 
-import { onAbort, type CallOptions, type Clock } from "../../../runtime/index.js";
-import type { Call } from "../../../service/internal.js";
-import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
-import { show } from "../../errors.js";
+import { onAbort, type CallOptions, type Clock } from "../../../../runtime/index.js";
+import type { Call } from "../../../../service/internal.js";
+import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../../commands.js";
+import { show } from "../../../errors.js";
 import { Conflicts } from "./conflicts.js";
 import { KeyWaiter, NOT_WAITING } from "./load-shedding.js";
 import { Locking, MAX_QUEUES } from "./locking.js";
 import { RANGE_ADVICE, WARN_AFTER_ATTEMPTS, type SharedContention } from "./shared-contention.js";
-import type { TransactionOrder } from "./transaction-order.js";
+import type { TransactionOrder } from "../transaction-order.js";
 
 /**
  * A *loss* is an attempt that fails although the transaction holds its locks. After this many, the transaction must be

@@ -1,4 +1,4 @@
-import { KeyMap } from "../../../runtime/index.js";
+import { KeyMap } from "../../../../runtime/index.js";
 
 /**
  * Detects an attempt of `Clerk.transaction` that is bound to conflict with its own clerk. An attempt reads all keys at

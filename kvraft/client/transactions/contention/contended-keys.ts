@@ -3,7 +3,7 @@
 // Transactions take turns on such a key. A *turn* lasts from the end of a transaction's wait to the reply to its
 // commit. The key is *overloaded* for a while after a transaction has timed out in its turn.
 
-import { KeyMap } from "../../../runtime/index.js";
+import { KeyMap } from "../../../../runtime/index.js";
 
 /** The weight of a new sample in the moving averages of a turn's duration. */
 const SAMPLE_WEIGHT = 1 / 4;

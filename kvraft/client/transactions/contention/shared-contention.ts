@@ -1,8 +1,8 @@
-// The part of contention handling that all transactions of a clerk share. contention.ts has the part of each one.
+// The part of contention handling that all transactions of a clerk share. contender.ts has the part of each one.
 
-import { KeySet } from "../../../runtime/index.js";
-import { RANGE, type Condition, type RangeCondition } from "../../commands.js";
-import { show } from "../../errors.js";
+import { KeySet } from "../../../../runtime/index.js";
+import { RANGE, type Condition, type RangeCondition } from "../../../commands.js";
+import { show } from "../../../errors.js";
 import { ContendedKeys } from "./contended-keys.js";
 import { HeldCommits } from "./held-commits.js";
 import { WaitQueues, type ContentionStore } from "./wait-queues.js";

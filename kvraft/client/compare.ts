@@ -1,20 +1,20 @@
 // `Clerk.compare`, the primitive transaction: its arguments, their encoding, and its result.
 
-import { InvalidArgumentError, isBytes, isCount, mustBe, type Runtime } from "../../../runtime/index.js";
-import type { Span } from "../../../service/internal.js";
-import { isWriteOp } from "../../command-checks.js";
-import { Field, MAX_TRANSACTION_OPS, OpKind } from "../../commands.js";
-import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../../commands.js";
-import { entryOf, type Entry } from "../../entry.js";
-import { show } from "../../errors.js";
-import { checkSurplus } from "../../surplus-arguments.js";
-import { checkArguments, checkKey, Known } from "../arguments.js";
-import { checkTransactionBytes } from "../request-size.js";
-import { spanToDelete } from "../ranges/bounds.js";
-import type { DeleteBounds, KvCallOptions } from "../call-options.js";
-import { accepted, requestOptionsOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
-import { newLeaseId } from "../ids.js";
-import { copyIfBytes, putOf, type Lifetime } from "../values.js";
+import { InvalidArgumentError, isBytes, isCount, mustBe, type Runtime } from "../../runtime/index.js";
+import type { Span } from "../../service/internal.js";
+import { isWriteOp } from "../command-checks.js";
+import { Field, MAX_TRANSACTION_OPS, OpKind } from "../commands.js";
+import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../commands.js";
+import { entryOf, type Entry } from "../entry.js";
+import { show } from "../errors.js";
+import { checkSurplus } from "../surplus-arguments.js";
+import { checkArguments, checkKey, Known } from "./arguments.js";
+import { checkTransactionBytes } from "./request-size.js";
+import { spanToDelete } from "./ranges/bounds.js";
+import type { DeleteBounds, KvCallOptions } from "./call-options.js";
+import { accepted, requestOptionsOf, onlyKeyOf, submit, type StoreClient } from "./calls.js";
+import { newLeaseId } from "./ids.js";
+import { copyIfBytes, putOf, type Lifetime } from "./values.js";
 
 /**
  * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`,

@@ -11,10 +11,10 @@
 // In the simulator, under twice the load that a key can take, 96 transactions a second commit this way, and none
 // without it.
 //
-// contention.ts creates a `KeyWaiter` for each transaction that has to wait. A key's waiters share a `ContendedKey`
+// contender.ts creates a `KeyWaiter` for each transaction that has to wait. A key's waiters share a `ContendedKey`
 // (contended-keys.ts), which estimates how long a turn takes.
 
-import type { Clock, TimerHandle } from "../../../runtime/index.js";
+import type { Clock, TimerHandle } from "../../../../runtime/index.js";
 import type { ContendedKey, ContendedKeys } from "./contended-keys.js";
 
 /**
