@@ -9,6 +9,7 @@ import { isBytes } from "./bytes.js";
 import { MAX_DEPTH } from "./decode.js";
 import { isPlainArray, isPlainObject } from "./plain.js";
 import { errorWithCode } from "../errors.js";
+import { BufferPool, MAX_UNPOOLED_BYTES } from "../memory/buffer-pool.js";
 
 /** A value cannot be encoded. The message gives the path to the offending field. Code `ENCODE`. */
 export class EncodeError extends errorWithCode("ENCODE") {
@@ -16,11 +17,17 @@ export class EncodeError extends errorWithCode("ENCODE") {
 }
 
 /**
- * msgpackr writes into a shared buffer, the arena, and makes each new arena as large as the last. So an arena that has
- * grown beyond `LARGEST_ARENA` is replaced by a new arena of `ARENA_BYTES`.
+ * msgpackr reserves room before it writes: three bytes for each UTF-16 code unit of a string, at most nine for a number
+ * or a header, and a margin at the buffer's end. If its buffer has less, it allocates four times what it needs. So a
+ * large value is encoded in a buffer that is known to be large enough.
  */
-const ARENA_BYTES = 64 << 10;
-const LARGEST_ARENA = 1 << 20;
+const ROOM_PER_CHAR = 3;
+const ROOM_PER_VALUE = 9;
+const ROOM_MARGIN = 4096;
+
+/** A large value borrows its buffer from `largeBuffers`. msgpackr then gets `smallBuffer` for all other values. */
+let smallBuffer: Buffer | undefined;
+const largeBuffers = new BufferPool();
 
 /**
  * `useRecords: false` keeps no state between messages, so the bytes depend on the value alone. `variableMapSize` allows
@@ -29,42 +36,49 @@ const LARGEST_ARENA = 1 << 20;
  */
 const packr: TypedPackr = new Packr({ useRecords: false, variableMapSize: true, useToJSON: false });
 
-/**
- * The second result of `scanValue`, kept here so that the scan allocates nothing: whether the value has a part that
- * msgpackr would write wrongly, and that `normalize` must replace.
- */
+// Two further results of `scanValue`, kept here so that the scan allocates nothing.
+/** Whether the value has a part that msgpackr would write wrongly, and that `normalize` must replace. */
 let mustNormalize = false;
+/** An upper bound of the bytes that msgpackr reserves for the value. */
+let room = 0;
 
 /**
  * Encodes plain data as MessagePack: null, booleans, numbers, 64-bit bigints, strings, Uint8Array, and arrays and plain
  * objects of these. A top-level undefined is decoded as undefined. `what` names the value in an error.
  *
- * The result is never overwritten, but it is a slice of a shared arena of up to a megabyte, which lives as long as any
- * of its slices. Copy bytes that you keep: see `BytePool`.
+ * The result is never overwritten, but a short one is a slice of Node's buffer pool, which lives as long as any of its
+ * slices. Copy bytes that you keep: see `BytePool`.
  *
  * @throws EncodeError for everything that would not survive a round trip: functions, symbols, bigints outside of
  * -2^63 to 2^64 - 1, class instances (including Date, Map and Set), undefined inside an object or array, strings with a
  * lone surrogate, `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
  */
 export function encode(value: unknown, what = "value"): Uint8Array {
-  return pack(value, what, /* mode */ 0);
+  return copyOf(pack(value, what));
 }
 
 /**
  * Like `encode`, but the next call overwrites the result, so copy it at once. Large values then need no new allocation.
  */
 export function encodeIntoSharedBuffer(value: unknown, what = "value"): Uint8Array {
-  return pack(value, what, RESET_BUFFER_MODE);
+  return pack(value, what);
 }
 
 /** Like `encode`, for a value that will be sent inside `levels` arrays, which count toward the limit on nesting. */
 export function encodeEnclosed(value: unknown, what: string, levels: number): Uint8Array {
-  return pack(value, what, /* mode */ 0, levels);
+  return copyOf(pack(value, what, levels));
 }
 
-/** `mode` holds msgpackr's flags. With 0, msgpackr appends to the arena, and so leaves earlier results intact. */
-function pack(value: unknown, what: string, mode: number, depth = 0): Uint8Array {
+function copyOf(bytes: Uint8Array): Uint8Array {
+  const copy = Buffer.allocUnsafe(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
+/** Returns a view that the next call overwrites. */
+function pack(value: unknown, what: string, depth = 0): Uint8Array {
   mustNormalize = false;
+  room = ROOM_MARGIN;
   if (value !== undefined && !scanValue(value, depth)) {
     throw new EncodeError(
       findProblem(value, what, [], MAX_DEPTH - depth) ?? `${what} changed while it was being encoded`,
@@ -72,12 +86,22 @@ function pack(value: unknown, what: string, mode: number, depth = 0): Uint8Array
   }
 
   if (mustNormalize) registerNegativeZero();
-  const bytes = packr.pack(mustNormalize ? normalize(value) : value, mode);
-  if (bytes.buffer.byteLength > LARGEST_ARENA) packr.useBuffer(Buffer.allocUnsafeSlow(ARENA_BYTES));
-  return bytes;
+  const plain = mustNormalize ? normalize(value) : value;
+  if (room <= MAX_UNPOOLED_BYTES) return packr.pack(plain, RESET_BUFFER_MODE);
+
+  const buffer = largeBuffers.take(room);
+  packr.useBuffer(buffer);
+  try {
+    return packr.pack(plain);
+  } finally {
+    smallBuffer ??= Buffer.allocUnsafeSlow(MAX_UNPOOLED_BYTES);
+    packr.useBuffer(smallBuffer);
+    // Only this function takes from the pool, so the result stays intact until the next call.
+    largeBuffers.release(buffer);
+  }
 }
 
-/** Returns whether a value can be encoded. On the way, it sets `mustNormalize` if a part of the value needs that. */
+/** Returns whether a value can be encoded. On the way, it sets `mustNormalize` and adds to `room`. */
 function scanValue(value: unknown, depth: number): boolean {
   switch (typeof value) {
     case "number":
@@ -86,6 +110,7 @@ function scanValue(value: unknown, depth: number): boolean {
     case "boolean":
       return true;
     case "string":
+      room += ROOM_PER_CHAR * value.length;
       return isWellFormed(value);
     case "bigint":
       return fits64Bits(value);
@@ -101,6 +126,7 @@ function scanContainer(value: object, depth: number): boolean {
   if (isBytes(value)) {
     // A Uint8Array of another realm, as under a test runner's jsdom, fails `instanceof`.
     if (!(value instanceof Uint8Array)) mustNormalize = true;
+    room += value.length;
     return true;
   }
   if (depth === MAX_DEPTH) return false;
@@ -115,6 +141,7 @@ function scanContainer(value: object, depth: number): boolean {
 
   if (isArray) {
     const array = value as unknown[];
+    room += ROOM_PER_VALUE * array.length;
     for (let i = 0; i < array.length; i++) {
       const element = array[i];
       // Numbers are most of what the protocols send, so they skip the call. A zero does not, because it may be -0.
@@ -126,6 +153,7 @@ function scanContainer(value: object, depth: number): boolean {
 
   for (const key of Object.keys(value)) {
     if (key === "__proto__" || !isWellFormed(key)) return false;
+    room += 2 * ROOM_PER_VALUE + ROOM_PER_CHAR * key.length;
     if (!scanValue((value as Record<string, unknown>)[key], depth + 1)) return false;
   }
   return Object.getOwnPropertySymbols(value).length === 0;

@@ -1,8 +1,10 @@
 // @module-tag quick
 
-import { describe, expect, test } from "vitest";
+import { isDeepStrictEqual } from "node:util";
 
-import { BytePool, decode, DecodeError, encode, EncodeError } from "../../runtime/index.js";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+
+import { BytePool, decode, DecodeError, encode, EncodeError, encodeIntoSharedBuffer } from "../../runtime/index.js";
 
 function nested(levels: number): unknown {
   let value: unknown = 1;
@@ -132,9 +134,35 @@ describe("labgob: a value that cannot be encoded is an error that names its path
 });
 
 describe("labgob: memory", () => {
-  test("after a large message, small ones do not share an arena of its size", () => {
+  test("after a large message, small ones do not share a buffer of its size", () => {
     encode("x".repeat(8 << 20));
     expect(encode(1).buffer.byteLength).toBeLessThanOrEqual(64 << 10);
+  });
+
+  const large = {
+    "ASCII text": "x".repeat(1e6),
+    "other text": "漢".repeat(1e5),
+    bytes: new Uint8Array(1e6).fill(7),
+    numbers: Array.from({ length: 1e5 }, (_, i) => i + 0.5),
+    fields: Object.fromEntries(Array.from({ length: 1e4 }, (_, i) => [`${"漢".repeat(9)}${i}`, i + 0.5])),
+  };
+
+  test.each(Object.entries(large))("encoding large %s again allocates no buffer", (_, value) => {
+    encodeIntoSharedBuffer([value]);
+    const allocate = vi.spyOn(Buffer, "allocUnsafeSlow");
+    onTestFinished(() => allocate.mockRestore());
+    encodeIntoSharedBuffer("a small value in between");
+    encodeIntoSharedBuffer([value]);
+    expect(allocate).not.toHaveBeenCalled();
+  });
+
+  test("no later call overwrites a result of encode, whatever their sizes", () => {
+    const values = [1, 20_000, 20_500, 61_000, 62_000, 300_000, 5].flatMap((size) =>
+      ["a", "b"].flatMap((letter) => [letter.repeat(size), new TextEncoder().encode(letter.repeat(size))]),
+    );
+    const results = values.map((value) => encode(value));
+    const isIntact = (result: Uint8Array, i: number): boolean => isDeepStrictEqual(decode(result), values[i]);
+    expect(results.map(isIntact)).not.toContain(false);
   });
 
   test("a BytePool copies the bytes that it is given", () => {

@@ -14,6 +14,7 @@ const REAL_RUNTIME = [
   "runtime/time/fake-timers.ts",
   "runtime/time/after-microtasks.ts",
   "runtime/time/following-clock.ts",
+  "runtime/memory/buffer-pool.ts",
   "runtime/memory/heap-guard.ts",
   "runtime/lazy-builtins.ts",
   "runtime/retrying-fs.ts",

@@ -1,0 +1,48 @@
+// Reuses the buffers through which large values pass. A new buffer costs a page fault for every 4 KiB, and V8 runs a
+// full garbage collection whenever some tens of megabytes of buffers have been allocated.
+
+/** A buffer up to this size is cheap to allocate, and is never pooled. */
+export const MAX_UNPOOLED_BYTES = 64 << 10;
+
+/**
+ * A free list for each size class. It holds released buffers weakly, so they are garbage like any other, and an idle
+ * process keeps none. A caller cannot tell a new buffer from a reused one, so simulated runs stay deterministic.
+ */
+export class BufferPool {
+  readonly #freeLists = new Map<number, WeakRef<ArrayBuffer>[]>();
+
+  /** Returns `length` uninitialized bytes. The caller owns them until it releases them, which is optional. */
+  take(length: number): Buffer {
+    if (length <= MAX_UNPOOLED_BYTES) return Buffer.allocUnsafeSlow(length);
+    const capacity = sizeClassOf(length);
+    const free = this.#freeLists.get(capacity) ?? [];
+    let memory: ArrayBuffer | undefined;
+    while (memory === undefined && free.length > 0) memory = free.pop()?.deref();
+    return Buffer.from(memory ?? Buffer.allocUnsafeSlow(capacity).buffer, 0, length);
+  }
+
+  /** Returns `length` bytes that begin with the content of `bytes`, a result of `take`, which it replaces. */
+  grow(bytes: Buffer, length: number): Buffer {
+    const fits = bytes.length > MAX_UNPOOLED_BYTES && length <= bytes.buffer.byteLength;
+    if (fits) return Buffer.from(bytes.buffer, 0, length);
+    const grown = this.take(length);
+    grown.set(bytes);
+    this.release(bytes);
+    return grown;
+  }
+
+  /** Gives back a result of `take`, once. The next `take` may overwrite it, and every view of it. */
+  release(bytes: Buffer): void {
+    if (bytes.length <= MAX_UNPOOLED_BYTES) return;
+    const memory = bytes.buffer as ArrayBuffer;
+    const free = this.#freeLists.get(memory.byteLength) ?? [];
+    free.push(new WeakRef(memory));
+    this.#freeLists.set(memory.byteLength, free);
+  }
+}
+
+/** Rounds up to one of four sizes between two powers of two, which adds less than a quarter. */
+function sizeClassOf(length: number): number {
+  const step = 2 ** (Math.floor(Math.log2(length)) - 2);
+  return Math.ceil(length / step) * step;
+}
