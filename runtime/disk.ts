@@ -48,6 +48,7 @@ export interface DiskFile {
   read(position: number, length: number): Promise<Uint8Array>;
   /**
    * Writes at `position` and returns the number of bytes written, which may be short. They are durable after `sync`.
+   * The caller may overwrite `bytes` once the write has resolved.
    */
   write(bytes: Uint8Array, position: number): Promise<number>;
   /** Optional. Like `write`, but the written bytes are durable when it resolves, in a single system call. */

@@ -1,7 +1,7 @@
 // The on-disk format of a log's directory: the header of each file, and the checksummed frame around each record.
 // log/records.ts defines the payload of a frame, and file-names.ts the names of the files.
 
-import { crc32 } from "../runtime/index.js";
+import { BufferPool, crc32 } from "../runtime/index.js";
 import type { Checksum } from "./types.js";
 
 import { CorruptLogError, FormatTooNewError } from "./errors.js";
@@ -92,20 +92,24 @@ export const ALIGNMENT = 8;
 const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 export const frameBytes = (payloadBytes: number): number => aligned(FRAME_HEADER_BYTES + payloadBytes);
 
+/** The source of the results of `encodeFrames`. A caller may release its result once the write has finished. */
+export const frameBuffers = new BufferPool();
+const NO_FRAMES: Buffer = Buffer.alloc(0);
+
 /**
- * Encodes `payloads` as frames to be written at `position` of a segment whose first `syncedEnd` bytes are durable. Here
- * and below, `check` is the function `checksum`, unless a test has replaced it.
+ * Encodes `payloads` as frames to be written at `position` of a segment whose first `syncedEnd` bytes are durable. Each
+ * payload is copied before the next one is requested. Here and below, `check` is the function `checksum`, unless a test
+ * has replaced it.
  */
 export function encodeFrames(
-  payloads: readonly Uint8Array[],
+  payloads: Iterable<Uint8Array>,
   location: { position: number; syncedEnd: number; salt: number },
   check: Checksum,
 ): Buffer {
-  let total = 0;
-  for (const payload of payloads) total += frameBytes(payload.length);
-  const bytes = Buffer.allocUnsafe(total);
-  let at = 0;
+  let bytes = NO_FRAMES;
   for (const payload of payloads) {
+    const at = bytes.length;
+    bytes = frameBuffers.grow(bytes, at + frameBytes(payload.length));
     bytes.writeUInt32LE(payload.length, at);
     bytes.writeUInt32LE(check(payload, 0), at + 4);
     bytes.writeUInt32LE(location.syncedEnd, at + 8);
@@ -115,9 +119,7 @@ export function encodeFrames(
     bytes.writeUInt32LE(headerCheck, at + 12);
 
     bytes.set(payload, at + FRAME_HEADER_BYTES);
-    const end = at + frameBytes(payload.length);
-    bytes.fill(0, at + FRAME_HEADER_BYTES + payload.length, end);
-    at = end;
+    bytes.fill(0, at + FRAME_HEADER_BYTES + payload.length);
   }
   return bytes;
 }

@@ -7,7 +7,7 @@
 // `needs` is the index of a snapshot that is being installed, or 0; see replay.ts. As everywhere in the storage
 // (../types.ts), the hard state is called `hardState`, and the entries `rows`.
 
-import { decodePooled, encode, isCount } from "../../runtime/index.js";
+import { decodePooled, encode, encodeIntoSharedBuffer, isCount } from "../../runtime/index.js";
 import { sizeOfRow } from "../contents.js";
 import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "../types.js";
 
@@ -64,7 +64,8 @@ export const isSeal = (payload: Uint8Array): boolean => Buffer.compare(payload, 
 
 /**
  * Encodes a group commit as one record, or as several if it exceeds `maxRecordBytes`. If one write spans several
- * records, a crash may leave only the first ones.
+ * records, a crash may leave only the first ones. The next encoding of any value overwrites a record, so copy it at
+ * once.
  */
 export function* encodeWrites(
   writes: Iterable<StorageWrite>,
@@ -92,7 +93,7 @@ export function* encodeWrites(
       if (row !== undefined) {
         const size = sizeOfRow(row);
         if (bytes > 0 && bytes + size > maxRecordBytes) {
-          yield encode(record, "record");
+          yield encodeIntoSharedBuffer(record, "record");
           record = [needs];
           bytes = 0;
           nextIndex = NO_RUN;
@@ -107,7 +108,12 @@ export function* encodeWrites(
       index++;
     }
   }
-  if (record.length > 1 || needs > 0) yield encode(record, "record");
+  if (record.length > 1 || needs > 0) yield encodeIntoSharedBuffer(record, "record");
+}
+
+/** Whether `encodeWrites` has anything to record of a write. */
+export function changesLog({ hardState, truncateFrom, entries }: StorageWrite): boolean {
+  return hardState !== null || truncateFrom > 0 || entries.some((row) => row !== undefined);
 }
 
 /** Adds a change to a record, and returns the change's empty array of entries. */

@@ -10,7 +10,7 @@ import type { ClosedEnd } from "../durable-storage.js";
 import { DiskFullError, isDiskFull } from "../errors.js";
 import { writeAll, type Directory } from "../files.js";
 import { segmentName } from "../file-names.js";
-import { encodeFrames, encodeHeader, HEADER_BYTES } from "../format.js";
+import { encodeFrames, encodeHeader, frameBuffers, HEADER_BYTES } from "../format.js";
 import type { Extent, LogReader } from "./log-reader.js";
 import { termIn, type Checksum, type StorageWrite } from "../types.js";
 import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
@@ -88,7 +88,7 @@ export class Wal {
    * Appends records durably, with one write and one sync for all of them, and returns where they are.
    * @throws DiskFullError, which leaves the log unchanged. After any other error the state on disk is unknown.
    */
-  async append(payloads: readonly Uint8Array[]): Promise<Extent> {
+  async append(payloads: Iterable<Uint8Array>): Promise<Extent> {
     const { active } = this;
     const start = active.bytes;
     // Everything before `start` is durable, because each append ends with a sync, and so does recovery.
@@ -113,6 +113,7 @@ export class Wal {
     if (this.lastSyncMs > this.slowestSyncMs) this.slowestSyncMs = this.lastSyncMs;
     this.syncs++;
     active.bytes = start + frames.length;
+    frameBuffers.release(frames);
     this.isSealed = false;
     return { sequence: active.sequence, salt: active.salt, start, end: active.bytes };
   }

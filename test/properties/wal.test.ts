@@ -21,6 +21,9 @@ import { HandDisk } from "../harness/core/hand-disk.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { holds, holdsAsync } from "./property.js";
 
+const recordsOf = (...args: Parameters<typeof encodeWrites>): Uint8Array[] =>
+  Array.from(encodeWrites(...args), (record) => Buffer.from(record));
+
 const BASE = encodeBase({ hardState: null, lastIndex: 0, previousEnd: 0 });
 
 // ---- records
@@ -91,7 +94,7 @@ const segment: fc.Arbitrary<Segment> = fc
       }
     };
     append([BASE]);
-    for (const group of groups) append([...encodeWrites(writesOf(group), 60)]);
+    for (const group of groups) append(recordsOf(writesOf(group), 60));
     return { bytes: Buffer.concat(parts), ends, synced, payloads };
   });
 
@@ -114,7 +117,7 @@ function replayed(payloads: readonly Uint8Array[]): Pick<StoredState, "hardState
 
 test("arbitrary bytes as a record give a descriptive error or replayable changes", () => {
   const nearly = fc.array(writeSpec, { minLength: 1, maxLength: 3 }).chain((generated) => {
-    const [bytes = BASE] = encodeWrites(writesOf(generated), 200);
+    const [bytes = BASE] = recordsOf(writesOf(generated), 200);
     return bitsOf(bytes.length, 3).map((bits) => flipped(bytes, bits));
   });
   holds(
@@ -260,7 +263,7 @@ test("changes survive a round trip through records, at any record size limit", (
   holds(
     fc.property(fc.array(writeSpec, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (generated, recordBytes) => {
       const writes = writesOf(generated);
-      expect(replayed([...encodeWrites(writes, recordBytes)])).toEqual(inMemory(writes));
+      expect(replayed(recordsOf(writes, recordBytes))).toEqual(inMemory(writes));
     }),
     500,
   );
