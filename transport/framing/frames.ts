@@ -1,6 +1,7 @@
 // The wire format of a connection: length-prefixed frames, their kinds, and the decoder that splits a TCP stream into
 // them. outbox.ts encodes them.
 
+import { BufferPool, MAX_UNPOOLED_BYTES } from "../../runtime/index.js";
 import { FrameError } from "../errors.js";
 
 /** The first four bytes of an HTTP response, "HTTP", read as the length of a frame. */
@@ -37,8 +38,11 @@ export const KIND_AND_ID_BYTES = 5;
 export const PREFIX_BYTES = LENGTH_BYTES + KIND_AND_ID_BYTES;
 
 const FIRST_PARTIAL_BYTES = 1024;
-/** A reassembly buffer up to this size is reused for the next fragmented frame. */
-const KEPT_PARTIAL_BYTES = 64 << 10;
+const NO_BYTES = Buffer.alloc(0);
+/**
+ * A decoder keeps a small reassembly buffer for its next fragmented frame. It borrows a large one for a single frame.
+ */
+const largeBuffers = new BufferPool();
 
 /**
  * Handles one frame. `body` is a view that is valid only during the call. Returns false to stop decoding, because the
@@ -115,8 +119,10 @@ export class FrameDecoder {
 
     const frame = this.#partial as Buffer;
     this.#pendingBytes = 0;
-    if (frame.length > KEPT_PARTIAL_BYTES) this.#partial = null;
-    return emit(frame, 0, total, onFrame) ? end : -1;
+    if (frame.length > MAX_UNPOOLED_BYTES) this.#partial = null;
+    const goesOn = emit(frame, 0, total, onFrame);
+    largeBuffers.release(frame);
+    return goesOn ? end : -1;
   }
 
   /** Appends bytes to the reassembly buffer. `total` is the frame's full size, if known. */
@@ -125,9 +131,7 @@ export class FrameDecoder {
     const needed = this.#pendingBytes + end - start;
     if (this.#partial === null || this.#partial.length < needed) {
       const capacity = Math.min(Math.max(needed, 2 * this.#pendingBytes), total);
-      const grown = Buffer.allocUnsafeSlow(Math.max(capacity, FIRST_PARTIAL_BYTES));
-      if (this.#partial !== null) this.#partial.copy(grown, 0, 0, this.#pendingBytes);
-      this.#partial = grown;
+      this.#partial = largeBuffers.grow(this.#partial ?? NO_BYTES, Math.max(capacity, FIRST_PARTIAL_BYTES));
     }
     chunk.copy(this.#partial, this.#pendingBytes, start, end);
     this.#pendingBytes = needed;
