@@ -61,6 +61,11 @@ const FLAGS = { create: O_RDWR | O_CREAT | O_TRUNC | SYNCED, existing: O_RDWR | 
  */
 const MIN_PREALLOCATION = 16 << 10;
 const MAX_PREALLOCATION = 512 << 10;
+/**
+ * A write of this size preallocates nothing. Zeros would double the bytes that reach the disk, which then costs more
+ * than the allocation that they save. The next small write preallocates again, at the latest the seal of an idle log.
+ */
+const LARGE_WRITE_BYTES = 96 << 10;
 const ZEROS = new Uint8Array(MAX_PREALLOCATION);
 
 const ZERO_FLAGS = fs.constants.O_WRONLY | SYNCED;
@@ -93,25 +98,26 @@ class NodeFile implements DiskFile {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     const end = position + bytes.length;
     if (this.#hasStoppedPreallocating || end <= this.#allocatedEnd) {
-      this.#preallocateIfDue(end);
+      this.#preallocateIfDue(end, bytes.length);
       return this.write(bytes, position);
     }
-    return this.#prepareExtendingWrite(end).then(() => this.write(bytes, position));
+    return this.#prepareExtendingWrite(end, bytes.length).then(() => this.write(bytes, position));
   }
 
   /** Waits for the preallocation in flight, so that its zeros cannot overwrite the data about to be written. */
-  async #prepareExtendingWrite(end: number): Promise<void> {
+  async #prepareExtendingWrite(end: number, writeBytes: number): Promise<void> {
     await this.#preallocating;
     if (this.#failure !== null) throw this.#failure;
     if (this.#allocatedEnd < 0) this.#allocatedEnd = await this.size();
 
     // The caller's write will allocate the blocks up to `end`, so the next zeros must begin after it.
     this.#allocatedEnd = Math.max(this.#allocatedEnd, end);
-    this.#preallocateIfDue(end);
+    this.#preallocateIfDue(end, writeBytes);
   }
 
   /** Starts the next step of preallocation in the background, once at most half a step is left after offset `end`. */
-  #preallocateIfDue(end: number): void {
+  #preallocateIfDue(end: number, writeBytes: number): void {
+    if (writeBytes >= LARGE_WRITE_BYTES) return;
     const stepBytes = Math.min(Math.max(end, MIN_PREALLOCATION), MAX_PREALLOCATION);
     if (this.#hasStoppedPreallocating || this.#preallocating !== null) return;
     if (this.#allocatedEnd - end > stepBytes / 2) return;

@@ -41,7 +41,7 @@ test("preallocation never overwrites data, whatever its size", { tags: "slow" },
   let end = 0;
   try {
     for (let i = 1; i <= 200; i++) {
-      const length = random.int(0, 9) === 0 ? random.int(1, 900_000) : random.int(1, 5000);
+      const length = random.int(0, 9) === 0 && i < 200 ? random.int(1, 900_000) : random.int(1, 5000);
       const piece = new Uint8Array(length).fill(1 + (i % 255));
       await (file.writeSynced ?? file.write).call(file, piece, end);
       written.push(piece);
@@ -53,6 +53,25 @@ test("preallocation never overwrites data, whatever its size", { tags: "slow" },
     expect(whole.subarray(0, end).equals(Buffer.concat(written))).toBe(true);
     if (process.platform === "linux") expect(whole.length).toBeGreaterThan(end);
     expect(whole.subarray(end).every((byte) => byte === 0)).toBe(true);
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+});
+
+test("large writes preallocate nothing, and the next small write does again", async ({ skip }) => {
+  skip(process.platform !== "linux", "only Linux preallocates");
+  const directory = mkdtempSync(join(tmpdir(), "kvraft-zeros-"));
+  const path = join(directory, "file");
+  const zerosAfter = async (lengths: readonly number[]): Promise<number> => {
+    const file = await nodeDisk.open(path, "create");
+    let end = 0;
+    for (const length of lengths) end += await file.writeSynced!(new Uint8Array(length).fill(1), end);
+    await file.close();
+    return readFileSync(path).length - end;
+  };
+  try {
+    expect(await zerosAfter([100_000, 1_000_000])).toBe(0);
+    expect(await zerosAfter([100_000, 1_000_000, 24])).toBe(512 << 10);
   } finally {
     rmSync(directory, { recursive: true });
   }
