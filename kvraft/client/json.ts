@@ -20,8 +20,7 @@ export function toJson(call: string, value: unknown): string {
     const text = JSON.stringify(value) as string | undefined;
     if (text !== undefined) {
       // A replacer is slow, so it runs in a second pass, and only if something may have lost its contents.
-      const mayHaveLostContents = text.includes("{}") || hasError(value);
-      return mayHaveLostContents ? JSON.stringify(value, refuseLoss) : text;
+      return mayLoseContents(value, text.includes("{}")) ? JSON.stringify(value, refuseLoss) : text;
     }
   } catch (error) {
     // The error comes from `refuseLoss`, or from `JSON.stringify` itself, as for a cycle or a bigint.
@@ -40,14 +39,23 @@ function cannotConvert(call: string, why: string): InvalidArgumentError {
 const typeOf = (value: object): string => Object.prototype.toString.call(value).slice("[object ".length, -1);
 
 /**
- * Whether a value without cycles holds an Error. Searching the JSON for `{}` does not find every Error: one with a
- * `code` becomes `{"code":...}`, and still loses its message.
+ * Whether a value without cycles holds an object that `refuseLoss` must check. Such an object becomes `{}`, so the JSON
+ * `hasEmpty`. The exception is an Error: one with a `code` becomes `{"code":...}`, and still loses its message.
  */
-function hasError(value: unknown): boolean {
-  if (typeof value !== "object" || value === null || "toJSON" in value) return false;
-  if (Array.isArray(value)) return value.some(hasError);
-  const isError = value.constructor !== Object && typeOf(value) === "Error";
-  return isError || Object.values(value).some(hasError);
+function mayLoseContents(value: unknown, hasEmpty: boolean): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  // Only the replacer sees what a `toJSON` returns.
+  if ("toJSON" in value) return hasEmpty && value.toJSON !== Date.prototype.toJSON;
+
+  const isArray = Array.isArray(value);
+  const fields: readonly unknown[] = isArray ? value : Object.values(value);
+  // On Node 20, even an iterator has the constructor `Object`, but it has no fields.
+  if (!isArray && (value.constructor !== Object || fields.length === 0)) {
+    const type = typeOf(value);
+    if (type === "Error" || (hasEmpty && type !== "Object")) return true;
+  }
+  for (const field of fields) if (mayLoseContents(field, hasEmpty)) return true;
+  return false;
 }
 
 /** A replacer for `JSON.stringify`. It throws for a built-in object whose contents are in no enumerable fields. */

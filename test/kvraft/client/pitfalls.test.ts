@@ -2,7 +2,7 @@
 // Calls that would lose something silently, or fail without saying why.
 import { runInNewContext } from "node:vm";
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { makeClerk, type Clerk } from "../../../kvraft/index.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
@@ -34,11 +34,23 @@ test(
       [new Error(), "an Error would lose its name"],
       [new Set([1]).values(), "Set Iterator would become {}"],
       [Promise.resolve(), "await it"],
+      [{ hidden: { toJSON: () => new Set([1]) } }, "a Set would become {}"],
     ]) {
       await expect(clerk.putJSON("k", value)).rejects.toThrow(advice);
       await expect(clerk.transaction((tx) => tx.putJSON("k", value))).rejects.toThrow(advice);
     }
     expect(await clerk.get("k")).toBe(JSON.stringify(plain));
+  }),
+);
+
+test(
+  "putJSON converts plain data only once, even if it has an empty object",
+  story(async (clerk) => {
+    const stringify = vi.spyOn(JSON, "stringify");
+    onTestFinished(() => stringify.mockRestore());
+    const value = { spec: [{ resources: {} }], at: new Date(0), text: "{}" };
+    await clerk.putJSON("k", value);
+    expect(stringify.mock.calls.filter(([each]) => each === value)).toHaveLength(1);
   }),
 );
 
