@@ -90,11 +90,15 @@ export class LongText {
 }
 
 /**
- * Returns the form in which to store a value of this size. Bytes are copied, because they may be a view of a larger
- * buffer.
+ * Returns the form in which to store a value of this size. The store owns the bytes of its commands, so it keeps long
+ * ones that fill their buffer. Other bytes are copied, because they may be a view of a larger buffer.
  */
 export function toStored(value: StoredValue, bytes: number): StoredValue {
-  if (typeof value !== "string") return value instanceof LongText ? value : BytePool.copy(value);
+  if (value instanceof LongText) return value;
+  if (typeof value !== "string") {
+    const fillsBuffer = bytes >= LONG_TEXT_BYTES && bytes === value.buffer.byteLength;
+    return fillsBuffer ? value : BytePool.copy(value);
+  }
   // UTF-8 cannot encode a lone surrogate, so text that has one stays a string.
   if (bytes < LONG_TEXT_BYTES || !isWellFormed(value)) return value;
   const utf8 = BytePool.allocate(bytes);

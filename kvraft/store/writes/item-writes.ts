@@ -44,7 +44,7 @@ export class ItemWrites {
     const refusal = refusalOf(this.#keys, item, { key, value, bytes, lease }, context);
     if (refusal !== null) return refusal;
 
-    // The store needs its own copy of the value, which `toStored` makes. But from cluster version 2 on (`isUpgraded`),
+    // The value needs a buffer of its own, which `toStored` ensures. But from cluster version 2 on (`isUpgraded`),
     // the B+tree copies a short item anyway. And a touch puts the value that is stored already.
     const isCopiedByTree = isShort(key, bytes) && this.#keys.isUpgraded;
     const needsCopy = !isCopiedByTree && value !== item?.value;

@@ -199,3 +199,10 @@ test("a store with a small heap takes long text up to its share of the memory", 
     expect(stored).toBeLessThan(1700 * KB);
     expect(await kv.get("k0")).toBe(value);
   }));
+
+test("long bytes are stored without a copy, unless they would retain a larger buffer", () => {
+  const whole = new Uint8Array(100 * KB).fill(7);
+  expect(toStored(whole, whole.length)).toBe(whole);
+  const part = undecoded(toStored(whole.subarray(1), whole.length - 1)) as Uint8Array;
+  expect([part.buffer.byteLength, part[0]]).toEqual([whole.length - 1, 7]);
+});
