@@ -17,6 +17,7 @@ const BENCHMARKS: Readonly<Record<string, string>> = {
   export: "the CPU time of an export of keys with a TTL, and of a repeated import",
   capacity: "memory, CPU time, pauses and restarts with 8 GB, beside etcd",
   "many-keys": "memory, CPU time, pauses and a restart with millions of small keys, beside Redis and etcd",
+  "large-values": "the CPU time of calls with values of 100 KB and 1 MB, beside a release or etcd",
   embedded: "openStore beside SQLite and lmdb",
   queue: "the work queue beside BullMQ",
   "queue-calls": "the calls that inspect and steer a queue, with a large backlog",

@@ -26,6 +26,7 @@ export interface Package {
   /** The script of the `kvraft` command. */
   readonly script: string;
   readonly connect: typeof Server.connect;
+  readonly openStore: typeof Server.openStore;
 }
 
 interface Manifest {
@@ -37,8 +38,8 @@ export async function loadPackage(name: string, directory: string): Promise<Pack
   const { bin, exports } = JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as Manifest;
   const entry = resolve(directory, exports["./server"].import ?? exports["./server"].default);
   if (!existsSync(entry)) throw new Error(`${directory} is not built; run \`npm ci && npm run build\` there`);
-  const { connect } = (await import(pathToFileURL(entry).href)) as typeof Server;
-  return { name, script: resolve(directory, bin.kvraft), connect };
+  const { connect, openStore } = (await import(pathToFileURL(entry).href)) as typeof Server;
+  return { name, script: resolve(directory, bin.kvraft), connect, openStore };
 }
 
 /** Loads a release by its version or name, which builds it on first use, or else the package in a folder. */
