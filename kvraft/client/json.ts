@@ -44,8 +44,8 @@ const typeOf = (value: object): string => Object.prototype.toString.call(value).
  */
 function mayLoseContents(value: unknown, hasEmpty: boolean): boolean {
   if (typeof value !== "object" || value === null) return false;
-  // Only the replacer sees what a `toJSON` returns.
-  if ("toJSON" in value) return hasEmpty && value.toJSON !== Date.prototype.toJSON;
+  // Only the replacer sees what a `toJSON` returns, but dates are too common to leave to it.
+  if ("toJSON" in value) return hasEmpty && !isDateAsText(value);
 
   const isArray = Array.isArray(value);
   const fields: readonly unknown[] = isArray ? value : Object.values(value);
@@ -56,6 +56,10 @@ function mayLoseContents(value: unknown, hasEmpty: boolean): boolean {
   }
   for (const field of fields) if (mayLoseContents(field, hasEmpty)) return true;
   return false;
+}
+
+function isDateAsText(value: { toJSON: unknown }): boolean {
+  return typeOf(value) === "Date" && typeof value.toJSON === "function" && typeof value.toJSON() === "string";
 }
 
 /** A replacer for `JSON.stringify`. It throws for a built-in object whose contents are in no enumerable fields. */
