@@ -43,7 +43,7 @@ const typeOf = (value: object): string => Object.prototype.toString.call(value).
  * `hasEmpty`. The exception is an Error: one with a `code` becomes `{"code":...}`, and still loses its message.
  */
 function mayLoseContents(value: unknown, hasEmpty: boolean): boolean {
-  if (typeof value !== "object" || value === null) return false;
+  if ((typeof value !== "object" && typeof value !== "function") || value === null) return false;
   // Only the replacer sees what a `toJSON` returns, but dates are too common to leave to it.
   if ("toJSON" in value) return hasEmpty && !isDateAsText(value);
 

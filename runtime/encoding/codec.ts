@@ -25,9 +25,14 @@ const ROOM_PER_CHAR = 3;
 const ROOM_PER_VALUE = 9;
 const ROOM_MARGIN = 4096;
 
-/** A large value borrows its buffer from `largeBuffers`. msgpackr then gets `smallBuffer` for all other values. */
-let smallBuffer: Buffer | undefined;
+/**
+ * msgpackr appends small values to a shared buffer, the arena. A large value borrows its buffer from `largeBuffers`,
+ * and msgpackr then gets a new arena.
+ */
+const ARENA_BYTES = 8 << 10;
 const largeBuffers = new BufferPool();
+/** A getter of the value that is being packed may encode another one, which must leave msgpackr's buffer alone. */
+let isPacking = false;
 
 /**
  * `useRecords: false` keeps no state between messages, so the bytes depend on the value alone. `variableMapSize` allows
@@ -46,7 +51,7 @@ let room = 0;
  * Encodes plain data as MessagePack: null, booleans, numbers, 64-bit bigints, strings, Uint8Array, and arrays and plain
  * objects of these. A top-level undefined is decoded as undefined. `what` names the value in an error.
  *
- * The result is never overwritten, but a short one is a slice of Node's buffer pool, which lives as long as any of its
+ * The result is never overwritten, but a short one is a slice of a shared arena, which lives as long as any of its
  * slices. Copy bytes that you keep: see `BytePool`.
  *
  * @throws EncodeError for everything that would not survive a round trip: functions, symbols, bigints outside of
@@ -54,29 +59,23 @@ let room = 0;
  * lone surrogate, `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
  */
 export function encode(value: unknown, what = "value"): Uint8Array {
-  return copyOf(pack(value, what));
+  return pack(value, what, /* mode */ 0);
 }
 
 /**
  * Like `encode`, but the next call overwrites the result, so copy it at once. Large values then need no new allocation.
  */
 export function encodeIntoSharedBuffer(value: unknown, what = "value"): Uint8Array {
-  return pack(value, what);
+  return pack(value, what, RESET_BUFFER_MODE);
 }
 
 /** Like `encode`, for a value that will be sent inside `levels` arrays, which count toward the limit on nesting. */
 export function encodeEnclosed(value: unknown, what: string, levels: number): Uint8Array {
-  return copyOf(pack(value, what, levels));
+  return pack(value, what, /* mode */ 0, levels);
 }
 
-function copyOf(bytes: Uint8Array): Uint8Array {
-  const copy = Buffer.allocUnsafe(bytes.length);
-  copy.set(bytes);
-  return copy;
-}
-
-/** Returns a view that the next call overwrites. */
-function pack(value: unknown, what: string, depth = 0): Uint8Array {
+/** `mode` holds msgpackr's flags. With 0, no later call overwrites the result. */
+function pack(value: unknown, what: string, mode: number, depth = 0): Uint8Array {
   mustNormalize = false;
   room = ROOM_MARGIN;
   if (value !== undefined && !scanValue(value, depth)) {
@@ -87,15 +86,26 @@ function pack(value: unknown, what: string, depth = 0): Uint8Array {
 
   if (mustNormalize) registerNegativeZero();
   const plain = mustNormalize ? normalize(value) : value;
-  if (room <= MAX_UNPOOLED_BYTES) return packr.pack(plain, RESET_BUFFER_MODE);
+  if (isPacking) return Buffer.from(packr.pack(plain, RESET_BUFFER_MODE));
 
+  isPacking = true;
+  try {
+    if (room <= MAX_UNPOOLED_BYTES) return packr.pack(plain, mode);
+    const view = packLarge(plain);
+    return mode === RESET_BUFFER_MODE ? view : Buffer.from(view);
+  } finally {
+    isPacking = false;
+  }
+}
+
+/** Returns a view that the next call overwrites. */
+function packLarge(value: unknown): Uint8Array {
   const buffer = largeBuffers.take(room);
   packr.useBuffer(buffer);
   try {
-    return packr.pack(plain);
+    return packr.pack(value);
   } finally {
-    smallBuffer ??= Buffer.allocUnsafeSlow(MAX_UNPOOLED_BYTES);
-    packr.useBuffer(smallBuffer);
+    packr.useBuffer(Buffer.allocUnsafeSlow(ARENA_BYTES));
     // Only this function takes from the pool, so the result stays intact until the next call.
     largeBuffers.release(buffer);
   }

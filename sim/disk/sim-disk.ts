@@ -348,7 +348,7 @@ export class SimDisk {
     }
     if (shortWriteRate > 0 && this.#random.next() < shortWriteRate) count = this.#random.int(1, count);
 
-    inode.change({ kind: "write", position, bytes: bytes.slice(0, count) });
+    inode.change({ kind: "write", position, bytes: new Uint8Array(bytes.subarray(0, count)) });
     return count;
   }
 

@@ -147,13 +147,13 @@ describe("labgob: memory", () => {
     fields: Object.fromEntries(Array.from({ length: 1e4 }, (_, i) => [`${"漢".repeat(9)}${i}`, i + 0.5])),
   };
 
-  test.each(Object.entries(large))("encoding large %s again allocates no buffer", (_, value) => {
+  test.each(Object.entries(large))("encoding large %s again allocates no large buffer", (_, value) => {
     encodeIntoSharedBuffer([value]);
     const allocate = vi.spyOn(Buffer, "allocUnsafeSlow");
     onTestFinished(() => allocate.mockRestore());
     encodeIntoSharedBuffer("a small value in between");
     encodeIntoSharedBuffer([value]);
-    expect(allocate).not.toHaveBeenCalled();
+    expect(allocate.mock.calls.filter(([size]) => size > 8 << 10)).toEqual([]);
   });
 
   test("no later call overwrites a result of encode, whatever their sizes", () => {
@@ -207,4 +207,21 @@ describe("labgob: untrusted input", () => {
     expect(() => decode(bytes)).toThrow("__proto__");
     expect(({} as { x?: unknown }).x).toBeUndefined();
   });
+});
+
+test.each([10, 30_000, 400_000])("a getter may encode %d characters while its object is being encoded", (length) => {
+  const text = "x".repeat(length);
+  for (const first of ["short", "y".repeat(100_000)]) {
+    const inner: Uint8Array[] = [];
+    const outer = encode({
+      first,
+      get second() {
+        inner.push(encode(text));
+        return "second";
+      },
+      third: 3,
+    });
+    expect(decode(outer)).toEqual({ first, second: "second", third: 3 });
+    expect(inner.map((bytes) => decode(bytes))).toEqual(inner.map(() => text));
+  }
 });

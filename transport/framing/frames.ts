@@ -74,7 +74,7 @@ export class FrameDecoder {
 
   /** The size of the buffer allocated for an incomplete frame. */
   get heldBytes(): number {
-    return this.#pendingBytes === 0 ? 0 : (this.#partial as Buffer).length;
+    return this.#pendingBytes === 0 ? 0 : (this.#partial as Buffer).buffer.byteLength;
   }
 
   /** A sequence number that identifies the incomplete frame, or 0 if there is none. */

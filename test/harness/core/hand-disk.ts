@@ -111,7 +111,7 @@ export class HandDisk {
       write: (bytes, position) =>
         this.#operation(life, () => {
           if (this.isFull) throw Object.assign(new Error("ENOSPC: no space left on device"), { code: "ENOSPC" });
-          inode.change({ kind: "write", position, bytes: bytes.slice() });
+          inode.change({ kind: "write", position, bytes: new Uint8Array(bytes) });
           return bytes.length;
         }),
       sync: async () => {

@@ -35,6 +35,7 @@ test(
       [new Set([1]).values(), "Set Iterator would become {}"],
       [Promise.resolve(), "await it"],
       [{ hidden: { toJSON: () => new Set([1]) } }, "a Set would become {}"],
+      [{ hidden: Object.assign(() => {}, { toJSON: () => new Set([1]) }) }, "a Set would become {}"],
     ]) {
       await expect(clerk.putJSON("k", value)).rejects.toThrow(advice);
       await expect(clerk.transaction((tx) => tx.putJSON("k", value))).rejects.toThrow(advice);

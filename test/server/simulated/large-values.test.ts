@@ -94,7 +94,7 @@ test.each(ENGINE_NAMES)("no buffer is seen after its reuse, with slow disks, thi
   );
 });
 
-test("a put of 1 MB on three nodes allocates no buffer to encode, to log or to reassemble it", () =>
+test("a put of 1 MB on three nodes allocates no scratch space, apart from exact copies of its encodings", () =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     const { clerk } = cluster.connect();
@@ -102,12 +102,13 @@ test("a put of 1 MB on three nodes allocates no buffer to encode, to log or to r
     const puts = 10;
     for (let i = 0; i < 3; i++) await clerk.put("k", value);
 
-    // The pools and msgpackr allocate in this way. So that no collection empties the pools, the test holds all buffers.
-    const allocate = vi.spyOn(Buffer, "allocUnsafeSlow");
-    onTestFinished(() => allocate.mockRestore());
+    // So that no collection empties the pools, the spies hold all buffers.
+    const spies = [vi.spyOn(Buffer, "allocUnsafeSlow"), vi.spyOn(Buffer, "allocUnsafe")];
+    onTestFinished(() => spies.forEach((spy) => spy.mockRestore()));
     for (let i = 0; i < puts; i++) await clerk.put("k", value);
-    allocate.mock.calls.length = 0;
+    for (const spy of spies) spy.mock.calls.length = 0;
     for (let i = 0; i < puts; i++) await clerk.put("k", value);
-    const sizes = allocate.mock.calls.map(([size]) => size).filter((size) => size > MAX_UNPOOLED_BYTES);
-    expect(sizes.reduce((sum, size) => sum + size, 0) / puts).toBeLessThan(value.length);
+    const sizes = spies.flatMap((spy) => spy.mock.calls.map(([size]) => size));
+    const largeBytes = sizes.filter((size) => size > MAX_UNPOOLED_BYTES).reduce((sum, size) => sum + size, 0);
+    expect(largeBytes / puts).toBeLessThan(value.length);
   }));
