@@ -1,5 +1,5 @@
 // Differential tests: each adapter and its library's memory store get the same random calls and waits, in virtual time.
-// Each exception here is a difference that docs/use/adapters.md lists.
+// Each exception here is a difference that docs/reference/adapters.md lists.
 import { promisify } from "node:util";
 
 import { MemoryStore } from "express-rate-limit";
