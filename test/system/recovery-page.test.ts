@@ -105,7 +105,7 @@ test("each section with commands is run below", () => {
 
 test("a recipe that moves a node's data aside does nothing to that data when it is pasted again", async () => {
   const blocks = readText("docs/operate/recovery.md").match(/(?<=^```bash\n)[^`]*\bmv [^`]*/gm)!;
-  expect(blocks).toHaveLength(3);
+  expect(blocks).toHaveLength(2);
   needs("shell");
   for (const block of blocks) {
     const cwd = scratch();
@@ -237,8 +237,7 @@ test.for([
 );
 
 test("one node is grown by editing nodes: the operator takes the wrong way, and then the right one", async () => {
-  const [makeFolder, saveOwn, saveOthers, list, moveOther, joinAgain, add, moveOwn, replace] =
-    SECTIONS.get(TWO_CLUSTERS)!;
+  const [makeFolder, saveOwn, saveOthers, list, moveOwn, replace] = SECTIONS.get(TWO_CLUSTERS)!;
   const members = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`);
   const { cwd, type, run, serve, client } = terminal(members.join(","));
   await client.close();
@@ -272,14 +271,23 @@ test("one node is grown by editing nodes: the operator takes the wrong way, and 
   await run("mv kvraft-data/node-1 node-1-wrong");
   await run("mv node-1-aside/node-1 kvraft-data/node-1");
 
-  serve(1);
+  // The node's message advises these steps.
+  const joined = [serve(1)];
   for (const id of [2, 3]) {
-    await run(moveOther.replaceAll("node-2", `node-${id}`));
-    const joiner = type(`${joinAgain} --myid ${id}`);
+    await run(`mv kvraft-data/node-${id} node-${id}-aside`);
+    const joiner = type(`npx kvraft serve --config config.json --join --myid ${id}`);
+    joined.push(joiner);
     await until(WAIT_MS, `node ${id} waits`, () => joiner.stderr.includes("waits to be added"));
-    await run(`${add.replace("2=host2:7001", members[id - 1])} --timeout 60s`);
+    await run(`npx kvraft member add ${members[id - 1]} --timeout 60s`);
   }
   expect(await run(list)).toBe("old\tlamp\n");
+
+  // The page restores the side that has the old keys.
+  await Promise.all(joined.map((child) => child.kill()));
+  const reunite = SECTIONS.get(RETURNED)!.at(-1)!.replace("restored-side", "both-sides/alone");
+  await run(reunite.replace("1=a:7001,2=b:7001,3=c:7001", members.join(",")));
+  for (const id of [1, 2, 3]) serve(id, members.join(","), "reunited");
+  expect(await run(`${list} --timeout 60s`)).toBe("old\tlamp\n");
 });
 
 test("a conflict: the operator sees the key that differs, and keeps one replica", async () => {
