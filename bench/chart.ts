@@ -74,10 +74,12 @@ function draw(page: string): string {
   const rows: string[] = [];
   let y = TOP;
   for (const { heading, title, nameColumns, suffix = "" } of SECTIONS) {
-    const section = page.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
+    // If both pages have the heading, each has some of the table's rows.
+    const sections = page.split(/^#+ /m).filter((text) => text.startsWith(`${heading}\n`));
+    if (sections.length === 0) throw new Error(`neither ${PAGES.join(" nor ")} has the section "${heading}"`);
     y += ROW_HEIGHT + 4;
     rows.push(`<text x="12" y="${y + 4}" font-weight="bold">${title}</text>`);
-    for (const ratio of ratiosIn(section, nameColumns)) {
+    for (const ratio of sections.flatMap((section) => ratiosIn(section, nameColumns))) {
       if (!ratio.name.endsWith(suffix)) continue;
       y += ROW_HEIGHT;
       rows.push(...drawRatio({ ...ratio, name: ratio.name.replace(suffix, "") }, y));
