@@ -1,7 +1,6 @@
 // The wire format of a connection: length-prefixed frames, their kinds, and the decoder that splits a TCP stream into
 // them. outbox.ts encodes them.
 
-import { BufferPool, MAX_UNPOOLED_BYTES } from "../../runtime/index.js";
 import { FrameError } from "../errors.js";
 
 /** The first four bytes of an HTTP response, "HTTP", read as the length of a frame. */
@@ -38,11 +37,8 @@ export const KIND_AND_ID_BYTES = 5;
 export const PREFIX_BYTES = LENGTH_BYTES + KIND_AND_ID_BYTES;
 
 const FIRST_PARTIAL_BYTES = 1024;
-const NO_BYTES = Buffer.alloc(0);
-/**
- * A decoder keeps a small reassembly buffer for its next fragmented frame. It borrows a large one for a single frame.
- */
-const largeBuffers = new BufferPool();
+/** A reassembly buffer up to this size is reused for the next fragmented frame. */
+const KEPT_PARTIAL_BYTES = 64 << 10;
 
 /**
  * Handles one frame. `body` is a view that is valid only during the call. Returns false to stop decoding, because the
@@ -74,7 +70,7 @@ export class FrameDecoder {
 
   /** The size of the buffer allocated for an incomplete frame. */
   get heldBytes(): number {
-    return this.#pendingBytes === 0 ? 0 : (this.#partial as Buffer).buffer.byteLength;
+    return this.#pendingBytes === 0 ? 0 : (this.#partial as Buffer).length;
   }
 
   /** A sequence number that identifies the incomplete frame, or 0 if there is none. */
@@ -119,10 +115,8 @@ export class FrameDecoder {
 
     const frame = this.#partial as Buffer;
     this.#pendingBytes = 0;
-    if (frame.length > MAX_UNPOOLED_BYTES) this.#partial = null;
-    const goesOn = emit(frame, 0, total, onFrame);
-    largeBuffers.release(frame);
-    return goesOn ? end : -1;
+    if (frame.length > KEPT_PARTIAL_BYTES) this.#partial = null;
+    return emit(frame, 0, total, onFrame) ? end : -1;
   }
 
   /** Appends bytes to the reassembly buffer. `total` is the frame's full size, if known. */
@@ -131,7 +125,9 @@ export class FrameDecoder {
     const needed = this.#pendingBytes + end - start;
     if (this.#partial === null || this.#partial.length < needed) {
       const capacity = Math.min(Math.max(needed, 2 * this.#pendingBytes), total);
-      this.#partial = largeBuffers.grow(this.#partial ?? NO_BYTES, Math.max(capacity, FIRST_PARTIAL_BYTES));
+      const grown = Buffer.allocUnsafeSlow(Math.max(capacity, FIRST_PARTIAL_BYTES));
+      if (this.#partial !== null) this.#partial.copy(grown, 0, 0, this.#pendingBytes);
+      this.#partial = grown;
     }
     chunk.copy(this.#partial, this.#pendingBytes, start, end);
     this.#pendingBytes = needed;

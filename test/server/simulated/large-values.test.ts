@@ -1,6 +1,5 @@
 // @module-tag slow
-// Large values pass through reused buffers: the encoder's, those of the log's frames, and those in which a connection
-// reassembles a frame.
+// Large values pass through reused buffers: the encoder's, and those of the log's frames.
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
@@ -84,7 +83,7 @@ test.each(ENGINE_NAMES)("no buffer is seen after its reuse, with slow disks, thi
       await cluster.startAll();
       for (const [n, digest] of expected.entries()) expect(digestOf((await clerk.entry(`k/${n}`))?.value)).toBe(digest);
       expect(cluster.failures).toEqual([]);
-      expect(pools.size).toBe(3);
+      expect(pools.size).toBe(2);
     },
     {
       settings: { engine, maxRaftState: 4 << 20 },
@@ -94,7 +93,7 @@ test.each(ENGINE_NAMES)("no buffer is seen after its reuse, with slow disks, thi
   );
 });
 
-test("a put of 1 MB on three nodes allocates no scratch space, apart from exact copies of its encodings", () =>
+test("a put of 1 MB on three nodes needs no new scratch buffer to encode it or to log it", () =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     const { clerk } = cluster.connect();
@@ -103,12 +102,17 @@ test("a put of 1 MB on three nodes allocates no scratch space, apart from exact 
     for (let i = 0; i < 3; i++) await clerk.put("k", value);
 
     // So that no collection empties the pools, the spies hold all buffers.
-    const spies = [vi.spyOn(Buffer, "allocUnsafeSlow"), vi.spyOn(Buffer, "allocUnsafe")];
-    onTestFinished(() => spies.forEach((spy) => spy.mockRestore()));
+    let scratchBytes = 0;
+    for (const name of ["allocUnsafeSlow", "allocUnsafe"] as const) {
+      const allocate = Buffer[name];
+      const spy = vi.spyOn(Buffer, name).mockImplementation((size) => {
+        if (size > MAX_UNPOOLED_BYTES && /codec\.ts|storage.format\.ts/.test(new Error().stack)) scratchBytes += size;
+        return allocate(size);
+      });
+      onTestFinished(() => spy.mockRestore());
+    }
     for (let i = 0; i < puts; i++) await clerk.put("k", value);
-    for (const spy of spies) spy.mock.calls.length = 0;
+    scratchBytes = 0;
     for (let i = 0; i < puts; i++) await clerk.put("k", value);
-    const sizes = spies.flatMap((spy) => spy.mock.calls.map(([size]) => size));
-    const largeBytes = sizes.filter((size) => size > MAX_UNPOOLED_BYTES).reduce((sum, size) => sum + size, 0);
-    expect(largeBytes / puts).toBeLessThan(value.length);
+    expect(scratchBytes / puts).toBeLessThan(value.length);
   }));
