@@ -1,5 +1,6 @@
 // Jobs on a cron expression. They run in a strict simulation, which refuses any other reading of the real date.
 
+import { Cron } from "croner";
 import { describe, expect, test, vi } from "vitest";
 
 import { calendarOf } from "../../../../kvraft/client/jobs/calendar.js";
@@ -195,16 +196,7 @@ describe("a deploy that changes the schedule", () => {
   });
 });
 
-test("a strict simulation still refuses the date to a job's own function", async () => {
-  const errors = [];
-  const running = simulate({ seed: SEED }, async (runtime) => {
-    const nextRun = () => new Date();
-    const job = oneServer(runtime)
-      .clerk()
-      .every("job", utc("* * * * * *"), nextRun, { onError: (e) => errors.push(e) });
-    await runtime.clock.sleep(3000);
-    await job.close();
-  });
-  await running.catch(() => {});
-  expect(errors[0]).toMatchObject({ code: "NOT_DETERMINISTIC" });
+test("a strict simulation still refuses the date to a program's own use of croner", async () => {
+  const running = simulate({ seed: SEED }, async () => new Cron("0 3 * * *").nextRun());
+  await expect(running).rejects.toMatchObject({ code: "NOT_DETERMINISTIC" });
 });
