@@ -109,7 +109,7 @@ export function encodeFrames(
   let bytes = NO_FRAMES;
   for (const payload of payloads) {
     const at = bytes.length;
-    bytes = frameBuffers.grow(bytes, at + frameBytes(payload.length));
+    bytes = frameBuffers.grow(bytes, at + frameBytes(payload.length)) as Buffer;
     bytes.writeUInt32LE(payload.length, at);
     bytes.writeUInt32LE(check(payload, 0), at + 4);
     bytes.writeUInt32LE(location.syncedEnd, at + 8);

@@ -100,7 +100,7 @@ function pack(value: unknown, what: string, mode: number, depth = 0): Uint8Array
 
 /** Returns a view that the next call overwrites. */
 function packLarge(value: unknown): Uint8Array {
-  const buffer = largeBuffers.take(room);
+  const buffer = largeBuffers.take(room) as Buffer;
   packr.useBuffer(buffer);
   try {
     return packr.pack(value);

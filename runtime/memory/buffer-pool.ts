@@ -7,12 +7,14 @@ export const MAX_UNPOOLED_BYTES = 64 << 10;
 /**
  * A free list for each size class. It holds released buffers weakly, so they are garbage like any other, and an idle
  * process keeps none. A caller cannot tell a new buffer from a reused one, so simulated runs stay deterministic.
+ *
+ * Its results are Buffers. Their type does not say so, because the package's declarations must compile without Node's.
  */
 export class BufferPool {
   readonly #freeLists = new Map<number, WeakRef<ArrayBuffer>[]>();
 
   /** Returns `length` uninitialized bytes. The caller owns them until it releases them, which is optional. */
-  take(length: number): Buffer {
+  take(length: number): Uint8Array {
     if (length <= MAX_UNPOOLED_BYTES) return Buffer.allocUnsafeSlow(length);
     const capacity = sizeClassOf(length);
     const free = this.#freeLists.get(capacity) ?? [];
@@ -22,7 +24,7 @@ export class BufferPool {
   }
 
   /** Returns `length` bytes that begin with the content of `bytes`, a result of `take`, which it replaces. */
-  grow(bytes: Buffer, length: number): Buffer {
+  grow(bytes: Uint8Array, length: number): Uint8Array {
     const fits = bytes.length > MAX_UNPOOLED_BYTES && length <= bytes.buffer.byteLength;
     if (fits) return Buffer.from(bytes.buffer, 0, length);
     const grown = this.take(length);
@@ -32,7 +34,7 @@ export class BufferPool {
   }
 
   /** Gives back a result of `take`, once. The next `take` may overwrite it, and every view of it. */
-  release(bytes: Buffer): void {
+  release(bytes: Uint8Array): void {
     if (bytes.length <= MAX_UNPOOLED_BYTES) return;
     const memory = bytes.buffer as ArrayBuffer;
     const free = this.#freeLists.get(memory.byteLength) ?? [];
