@@ -1,6 +1,7 @@
 // The schedule of a periodic job (`Clerk.every`) that is given as a cron expression. A period starts at each match.
 
-import { checkOptions, isTimeZone, mustBe, parseCron, type CronMatches } from "../../../runtime/index.js";
+import { isTimeZone, parseCron, type CronMatches } from "../../../runtime/cron.js";
+import { checkOptions, mustBe } from "../../../runtime/index.js";
 import type { CronSchedule, Schedule } from "./schedule.js";
 
 /**

@@ -7,7 +7,7 @@
 // - A shorter interval does not apply to the past. If a daily job becomes hourly at 9:30, it next runs at 10:00. If it
 //   had missed its daily run, it first catches up with a single run, for 9:00.
 
-import { localDateOf } from "../../../runtime/index.js";
+import { localDateOf } from "../../../runtime/cron.js";
 import { calendarOf } from "./calendar.js";
 import { hasRun, type Progress } from "./progress.js";
 import { fixedScheduleOf, isSameSchedule, type Schedule, type StoredSchedule } from "./schedule.js";

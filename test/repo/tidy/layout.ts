@@ -190,6 +190,8 @@ function mayBypassEntryPoint(importer: string, module: string, target: string): 
   if (importer === "test" || importer === "bench") return true;
   // Its declarations need Node's types, so the entry point leaves it out.
   if (target === "runtime/retrying-fs.ts") return true;
+  // The lab tester compiles raft/ and the entry point as CommonJS, which has no `import.meta`.
+  if (target === "runtime/cron.ts") return true;
   // Through the entry point, every program and web page would load their libraries.
   if (target.startsWith("runtime/input/")) return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
