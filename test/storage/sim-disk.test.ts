@@ -50,6 +50,17 @@ describe("the simulated disk", () => {
       expect(await textOf(machine, "/e/g")).toBe("synced");
     }));
 
+  test("a caller may overwrite its Buffer between a write and the sync", () =>
+    simulate({ seed: SEED }, async (runtime) => {
+      const machine = await withFile(runtime);
+      const file = await machine.mount().open("/d/f", "existing");
+      const written = bytes("copied");
+      await file.write(written, 0);
+      written.fill(0);
+      await file.sync();
+      expect(Buffer.from(machine.peek("/d/f", "durable")).toString()).toBe("copied");
+    }));
+
   test("a dead process's operations neither end nor do anything, and its lock is gone", () =>
     simulate({ seed: SEED }, async (runtime) => {
       const machine = await withFile(runtime);

@@ -1,13 +1,13 @@
 // The time of day by which a periodic job (`Clerk.every`) runs. It is the wall clock, unless there is evidence against
 // that clock. Each kind of evidence counts for two minutes (`PROBATION_MS`):
 //
-//   a jump  The process has seen its wall clock jump against the monotonic clock. The *steady clock* ignores the jump
+//   a jump  The process has seen its wall clock jump against the monotonic clock. The *filtered clock* ignores the jump
 //           during its *probation*, and follows it if it lasts.
 //   a vote  The job's live processes have compared their clocks (poll.ts), and have *overruled* this one. They vote
 //           again every minute while they disagree.
 //
-// For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its steady clock
-// still shows 12:00. At 12:02 the steady clock moves to 13:02. If the process is alone, the job follows. If two other
+// For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its filtered clock
+// still shows 12:00. At 12:02 the filtered clock moves to 13:02. If the process is alone, the job follows. If two other
 // processes still show 12:02, they overrule it.
 //
 // All clocks are kept as offsets from `elapsed`, so a reading stays valid as time passes.
@@ -26,7 +26,7 @@ const MAX_DRIFT_MS = 2000;
 /** A jump that is undone within two minutes is never followed. */
 export const PROBATION_MS = 125_000;
 
-/** One process's steady clock and wall clock. */
+/** One process's filtered clock, which a poll's reply calls `steady`, and its wall clock. */
 export interface Reading {
   readonly steady: number;
   readonly wall: number;
@@ -47,7 +47,7 @@ export class JobClock {
   readonly #onSkew: (what: string) => void;
   readonly #startedAt: number;
   #wall: number;
-  #steady: number;
+  #filtered: number;
   /** Further jumps do not lengthen a probation, or a machine that is often paused would never follow its clock. */
   #probationEndsAt: number | undefined;
   /** The result of a vote that differs from the wall clock. */
@@ -58,7 +58,7 @@ export class JobClock {
   constructor(runtime: Runtime, onSkew: (what: string) => void) {
     this.#runtime = runtime;
     this.#onSkew = onSkew;
-    this.#wall = this.#steady = this.#readWall();
+    this.#wall = this.#filtered = this.#readWall();
     this.#startedAt = this.elapsed();
   }
 
@@ -68,7 +68,7 @@ export class JobClock {
   }
 
   get reading(): Reading {
-    return { steady: this.#steady, wall: this.#wall };
+    return { steady: this.#filtered, wall: this.#wall };
   }
 
   get isOnProbation(): boolean {
@@ -77,7 +77,7 @@ export class JobClock {
 
   /** The difference between `now` and `elapsed`. */
   get offset(): number {
-    return this.#overruling?.offset ?? this.#steady;
+    return this.#overruling?.offset ?? this.#filtered;
   }
 
   /** The moment of the call to `every`, on the job's clock. */
@@ -118,7 +118,7 @@ export class JobClock {
   decide(others: readonly Reading[]): void {
     const readings = [this.reading, ...others];
     const votes = readings.map(({ steady }) => steady);
-    // If the steady clocks have no majority, the wall clocks may have one. Otherwise the time changes least.
+    // If the filtered clocks have no majority, the wall clocks may have one. Otherwise the time changes least.
     const distance = (vote: number): number => Math.abs(vote - this.offset);
     const nearest = votes.reduce((best, vote) => (distance(vote) < distance(best) ? vote : best));
     this.adopt(majorityOf(votes) ?? majorityOf(readings.map(({ wall }) => wall)) ?? nearest, votes.slice(1));
@@ -128,11 +128,11 @@ export class JobClock {
   adopt(offset: number, otherVotes: readonly number[] = []): void {
     const offsetBefore = this.offset;
     // A vote is inexact, so the process's own reading is better if the two agree.
-    const exact = agree(offset, this.#steady) ? this.#steady : offset;
+    const exact = agree(offset, this.#filtered) ? this.#filtered : offset;
     this.#overruling = { offset: exact, endsAt: this.elapsed() + PROBATION_MS };
     this.#settle(offsetBefore);
 
-    if (!agree(offset, this.#steady)) return this.#reportSkew("this machine", this.#steady - offset);
+    if (!agree(offset, this.#filtered)) return this.#reportSkew("this machine", this.#filtered - offset);
     const dissenting = otherVotes.find((vote) => !agree(vote, offset));
     if (dissenting !== undefined) return this.#reportSkew("another process", dissenting - offset);
 
@@ -147,11 +147,11 @@ export class JobClock {
     const isConfirmed = this.#overruling !== undefined && agree(this.#overruling.offset, this.#wall);
     if (isConfirmed || at >= (this.#overruling?.endsAt ?? Infinity)) this.#overruling = undefined;
 
-    const hasJumped = Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS;
+    const hasJumped = Math.abs(this.#wall - this.#filtered) > MAX_DRIFT_MS;
     const endsAt = this.#probationEndsAt ?? at + PROBATION_MS;
     const isOnProbation = hasJumped && !isConfirmed && at < endsAt;
     this.#probationEndsAt = isOnProbation ? endsAt : undefined;
-    if (!isOnProbation) this.#steady = this.#wall;
+    if (!isOnProbation) this.#filtered = this.#wall;
 
     const hasFollowed = hasJumped && !isOnProbation;
     if (hasFollowed || !agree(this.offset, offsetBefore)) this.jumps++;

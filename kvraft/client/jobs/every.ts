@@ -278,8 +278,8 @@ export class JobRunner implements Job {
   }
 
   /**
-   * Sleeps until the job's clock reaches `timeMs`. Returns false if the clock's count of jumps has left `jumps` first,
-   * so the run must be planned again.
+   * Sleeps until the job's clock reaches `timeMs`. `jumps` is the clock's count when the run was planned. Returns false
+   * if the clock has jumped since, so the run must be planned again.
    */
   async #sleepUntil(timeMs: number, jumps: number, signal: AbortSignal): Promise<boolean> {
     for (;;) {
