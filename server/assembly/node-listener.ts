@@ -4,12 +4,11 @@
 import { RemoteError, Server, type Services } from "../../labrpc/internal.js";
 import { listen, type TransportServer } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
-import { GROUP_SERVICE } from "../group/group.js";
 import { makePreferenceService } from "../group/leader-preference.js";
 import type { Announcements } from "../membership/announcements.js";
 import type { Joining } from "../membership/joining.js";
 import { makePeerService } from "../protocol/admin.js";
-import { groupServices } from "../protocol/group-routes.js";
+import { GROUP_SERVICE, groupServices } from "../protocol/group-routes.js";
 import { makeMembersService } from "../protocol/members.js";
 import { underCurrentUsers, usersOfPort } from "../users/native-port.js";
 import type { NodeParts } from "../parts/node-parts.js";

@@ -29,8 +29,7 @@ import { BackupError } from "./errors.js";
 import { noSuchStore } from "./etcd-format.js";
 import { writeBackup, type BackupPart } from "./format.js";
 import { COMMON_OPTIONS, FORMATS, progressOf, type BackupOptions } from "./options.js";
-import type { Plan, PlannedGroup } from "./protocol.js";
-import { IDLE_MS } from "./sender.js";
+import { IDLE_MS, type Plan, type PlannedGroup } from "./protocol.js";
 import { inGroup, PausedStore, type Closable } from "./sharded.js";
 
 /** The means by which a backup calls the nodes of one cluster, and reaches other clusters. */

@@ -22,6 +22,7 @@ import { loadEtcdWriter } from "./etcd-format.js";
 import { ExpiryWait } from "./expiry-wait.js";
 import {
   BACKUP_SERVICE,
+  IDLE_MS,
   type BackupReply,
   type Opened,
   type Piece,
@@ -31,8 +32,6 @@ import {
 } from "./protocol.js";
 
 export const MAX_CAPTURES = 4;
-/** A capture that is not pulled for this long is released, because its client may be gone. */
-export const IDLE_MS = 120_000;
 /**
  * A capture that has been idle for this long may be evicted for a new capture, so that dead clients cannot block
  * backups.

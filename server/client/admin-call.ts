@@ -2,19 +2,13 @@
 // to that node, another node (a gateway) forwards the call. A read may be repeated, but a write is sent only once.
 
 import { TimeoutError, withDeadline } from "../../runtime/index.js";
-import { RefusedError, type TcpEnd } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { deadlineOf, untilConnected, type Deadline } from "./deadline.js";
 import type { Discovery } from "./discovery.js";
+import { CONNECT_MS, wasReached } from "./reachability.js";
 import type { Router } from "./router.js";
-
-/**
- * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth
- * the wait.
- */
-export const CONNECT_MS = 1000;
 
 const READS = ["Status", "Users", "Rights"];
 
@@ -65,13 +59,4 @@ export async function callAdmin(
   }
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
   return reply;
-}
-
-/**
- * Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep
- * waiting.
- */
-export function wasReached(end: TcpEnd): boolean {
-  const { node, error } = end.state();
-  return node !== null || (error instanceof RefusedError && error.reason === "busy");
 }

@@ -8,10 +8,10 @@ import type { NodeAddress } from "../config/settings.js";
 import type { AdminReply } from "../protocol/admin.js";
 import type { Sample } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
-import { callAdmin, CONNECT_MS } from "./admin-call.js";
+import { callAdmin } from "./admin-call.js";
 import { deadlineOf, type Deadline } from "./deadline.js";
 import type { Discovery } from "./discovery.js";
-import type { Reachability } from "./reachability.js";
+import { CONNECT_MS, type Reachability } from "./reachability.js";
 import type { Router } from "./router.js";
 import { splitAmong } from "./split-warning.js";
 

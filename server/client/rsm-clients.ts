@@ -6,7 +6,7 @@ import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { checkOptions, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import { Client, ClosedError, type ChangingServers, type ClientOptions, type Waiting } from "../../service/internal.js";
 import { checkGroupName, nameCheck } from "../config/settings.js";
-import { GROUP_SERVICE } from "../group/group.js";
+import { GROUP_SERVICE } from "../protocol/group-routes.js";
 
 type RsmClient = Client<unknown, unknown, unknown>;
 /**

@@ -16,7 +16,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
-import { allGroups, notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
+import { allGroups, notHealthy, notReady, prefersOthers, type NodeStatus } from "../protocol/status.js";
 
 export const PREFERENCE_CHECK_MS = 1000;
 export const PREFERENCE_SERVICE = "Preference";
@@ -44,11 +44,6 @@ export function makePreferenceService(groups: ReadonlyMap<string, { readonly pre
       return {};
     },
   });
-}
-
-/** Whether a node with this setting passes its leadership on. */
-export function prefersOthers(id: number, preferredLeaders: readonly number[] = []): boolean {
-  return preferredLeaders.length > 0 && !preferredLeaders.includes(id);
 }
 
 export class LeaderPreference {

@@ -23,8 +23,8 @@ import { newestLeader, type Sample } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { changeOf, desiredOf, memberOf } from "../monitoring/group-views.js";
 import { loneFounderWarnings } from "../monitoring/lone-founders.js";
-import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
 import { overviewOf, progressOf, type MemberOverview, type MemberProgress } from "../monitoring/member-overview.js";
+import { MemberChangeError, REFUSALS, type MemberRequest } from "../protocol/member-request.js";
 
 /** The options of a change of members. `signal` and `timeoutMs` end only the waiting: an accepted change goes on. */
 export interface MemberChangeOptions extends CallOptions {

@@ -22,8 +22,8 @@ import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { WRITE_DEADLINE } from "../protocol/admin.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
-import { MemberChangeError } from "./member-change.js";
 import { isSealedAgainst, needsListing } from "../identity/member-state.js";
+import { MemberChangeError } from "../protocol/member-request.js";
 import { beginGroups, type SystemState } from "../users/system-state.js";
 
 /** How often a node with a group that has not begun checks whether a majority runs that group. */

@@ -3,7 +3,6 @@
 // `planChange` (system.ts), which probes the nodes concerned but changes nothing.
 
 import type { DesiredMember, Member } from "../../consensus/index.js";
-import { KvraftError } from "../../runtime/index.js";
 import { calledIdentityIn, quote } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
@@ -13,47 +12,10 @@ import type { Target } from "../protocol/admin.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
+import { MemberChangeError, type MemberRequest } from "../protocol/member-request.js";
 import { hasReason } from "../protocol/reasons.js";
 import { shortageOf } from "./capacity.js";
 import { startCommandOf } from "./start-command.js";
-
-export const REFUSALS = [
-  "NO_SUCH_MEMBER",
-  "MEMBER_EXISTS",
-  "TOO_MANY_MEMBERS",
-  "NO_MAJORITY",
-  "NODE_UNREACHABLE",
-  "NODE_MISMATCH",
-  "NODE_NOT_JOINING",
-  "NODE_TOO_SMALL",
-  "SUPERSEDED",
-] as const;
-
-/**
- * The cluster refused a change of members, and nothing was changed. The code says why: `NO_SUCH_MEMBER`,
- * `MEMBER_EXISTS`, `TOO_MANY_MEMBERS`, `NO_MAJORITY`, `NODE_UNREACHABLE`, `NODE_MISMATCH`, `NODE_NOT_JOINING` or
- * `NODE_TOO_SMALL`. With the code `SUPERSEDED`, the change was accepted, but a later one undid it before it had
- * finished.
- */
-export class MemberChangeError extends KvraftError {
-  static override kvraftName = "MemberChangeError";
-
-  /** @internal */
-  // eslint-disable-next-line no-useless-constructor -- it narrows the code
-  constructor(code: (typeof REFUSALS)[number], message: string) {
-    super(code, message);
-  }
-}
-
-/** A change as it is sent to the leader of the system group. */
-export interface MemberRequest {
-  /** The member that leaves or is replaced. */
-  readonly remove: number | null;
-  /** The node to add. In a replacement, null means the node that now runs at the address of `remove`. */
-  readonly add: NodeAddress | null;
-  readonly kind: "add" | "learner" | "remove" | "replace";
-  readonly dryRun: boolean;
-}
 
 /** A node's description of itself, which it returns when the leader calls it. */
 export interface Probe {

@@ -23,18 +23,11 @@ import { newClusterIdentity } from "../protocol/instance.js";
 import { JOINING_SERVICE, mayBe } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import type { NodeParts } from "../parts/node-parts.js";
+import { MemberChangeError, type MemberRequest } from "../protocol/member-request.js";
 import { Announcements } from "./announcements.js";
 import type { MemberAccess } from "./cluster-members.js";
 import { GroupStarts } from "./group-starts.js";
-import {
-  describeRequest,
-  MemberChangeError,
-  planChange,
-  type MemberRequest,
-  type NoProbe,
-  type Probe,
-  type Survey,
-} from "./member-change.js";
+import { describeRequest, planChange, type NoProbe, type Probe, type Survey } from "./member-change.js";
 import { Promotions } from "./promotions.js";
 import { credentialVariablesOf } from "./start-command.js";
 import { setIdentity, setTarget, type SystemState } from "../users/system-state.js";

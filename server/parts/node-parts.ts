@@ -18,7 +18,7 @@ import type { Group } from "../group/group.js";
 import type { Identity } from "../identity/identity.js";
 import type { HttpServer } from "../monitoring/http.js";
 import type { NodeMetrics } from "../monitoring/metrics.js";
-import type { SlownessWatch } from "../monitoring/slowness.js";
+import type { SlownessWatch } from "../monitoring/slowness-watch.js";
 import type { Peers } from "../peers/peers.js";
 import type { EtcdStatus } from "../protocol/status.js";
 import type { Access } from "../users/access.js";

@@ -14,9 +14,10 @@ import {
 import type { LinkOptions } from "../client/link.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { GroupClient } from "../group/client.js";
-import { GROUP_SERVICE, type Group } from "../group/group.js";
+import { type Group } from "../group/group.js";
 import { withFailFast, untilClosed } from "../peers/local-end.js";
 import type { Peers } from "../peers/peers.js";
+import { GROUP_SERVICE } from "../protocol/group-routes.js";
 import { StoreRoutes } from "../shards/store-routes.js";
 import { SystemClient } from "../users/system-client.js";
 import { PooledClient } from "./pooled-client.js";

@@ -6,6 +6,9 @@ import { RemoteError, type ClientEnd, type Handler, type Server, type Services }
 import { getOrMake } from "../../runtime/index.js";
 import type { Role, TcpEnd } from "../../transport/index.js";
 
+/** The name of the RPC service of every group with a custom state machine. */
+export const GROUP_SERVICE = "Group";
+
 /** Calls the services of one group on another node, over the connections that all groups share. */
 export function groupEnd(node: TcpEnd, group: string): ClientEnd {
   /** Caches the prefixed name of each method. */

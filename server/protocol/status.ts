@@ -426,3 +426,8 @@ export function notHealthy(status: NodeStatus): string[] {
     .filter(([, group]) => group.failure !== null)
     .map(([name, group]) => `group ${name} has stopped: ${group.failure}`);
 }
+
+/** Whether a node with these `preferredLeaders` passes its leadership on. */
+export function prefersOthers(id: number, preferredLeaders: readonly number[] = []): boolean {
+  return preferredLeaders.length > 0 && !preferredLeaders.includes(id);
+}

@@ -48,7 +48,7 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
   "server/group/step-down.ts": { "transfer failed": "An election follows instead." },
   "server/group/storage.ts": { recovered: "The start has dropped only writes that were never acknowledged." },
   "server/membership/joining.ts": { "identity.founders": "The stored members count, and the setting changes none." },
-  "server/monitoring/slowness.ts": { "${text}; ${advice}": "Slow is not wrong." },
+  "server/monitoring/slowness-watch.ts": { "${text}; ${advice}": "Slow is not wrong." },
   "server/open-store.ts": { "dir: dataDir": PASSES_ON },
   "server/parts/node-files.ts": {
     OUTDATED_WARNING: "The node serves nothing from those files, and keeps them.",

@@ -4,7 +4,8 @@ import { describe, expect, test } from "vitest";
 
 import { readBackup } from "../../../server/backup/format.js";
 import { onlineBackup, type BackupRoute } from "../../../server/backup/online.js";
-import { EVICTABLE_MS, IDLE_MS, MAX_CAPTURES } from "../../../server/backup/sender.js";
+import { IDLE_MS } from "../../../server/backup/protocol.js";
+import { EVICTABLE_MS, MAX_CAPTURES } from "../../../server/backup/sender.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { BackupProgress, KvClient } from "../../../server/index.js";
 import { LAST_COPY } from "../../../server/protocol/status.js";

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 
-import { planChange, type MemberRequest, type Probe } from "../../../server/membership/member-change.js";
+import { planChange, type Probe } from "../../../server/membership/member-change.js";
 import type { Target } from "../../../server/protocol/admin.js";
+import type { MemberRequest } from "../../../server/protocol/member-request.js";
 import { setTarget, SystemState } from "../../../server/users/system-state.js";
 import type { NodeStatus } from "../../../server/protocol/status.js";
 import { removeUser, UserStore } from "../../../server/users/users.js";

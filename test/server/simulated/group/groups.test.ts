@@ -2,8 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { GROUP_SERVICE } from "../../../../server/group/group.js";
-import { groupEnd } from "../../../../server/protocol/group-routes.js";
+import { GROUP_SERVICE, groupEnd } from "../../../../server/protocol/group-routes.js";
 import { Client, type StateMachine } from "../../../../service/index.js";
 import { socketsOf } from "../../../../sim/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
