@@ -1,8 +1,8 @@
 // Prefix permissions on the etcd port. The node's own client may do everything, so the services check each request here
 // first.
 //
-// The rules are those of the native port (server/users/access.ts and kvraft/server/lease-guard.ts). A user's prefixes
-// are text, and keys are bytes, so the prefixes are converted to bytes.
+// The rules are those of the native port (server/node/users/access.ts and kvraft/server/lease-guard.ts). A user's
+// prefixes are text, and keys are bytes, so the prefixes are converted to bytes.
 
 import { fromByteString, toByteString, type ByteString, type Touched } from "../kvraft/internal.js";
 import type { Caller } from "../labrpc/internal.js";

@@ -26,7 +26,7 @@ import { entryPoints, PROGRAMS } from "./package-layout.mjs";
 /** The sources and one output of each page, by the name of the bundler's configuration. */
 const PAGES = [
   { name: "visualizer", from: ["tools/visualizer/page"], to: "dist/tools/visualizer/page.html" },
-  { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/monitoring/page.html" },
+  { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/node/monitoring/page.html" },
 ];
 /** The bundles of the library, called chunks. They are made from the compiled modules and the dashboard. */
 const CHUNKS = [
@@ -36,7 +36,7 @@ const CHUNKS = [
 /**
  * This module is not compiled into dist/. The dashboard's bundle writes a module with the page inlined in its place.
  */
-const REPLACED = "server/monitoring/page.ts";
+const REPLACED = "server/node/monitoring/page.ts";
 /** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", sourcemap: true, typescript: { onlyRemoveTypeImports: true } };
 

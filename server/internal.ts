@@ -3,7 +3,7 @@
 export * from "./index.js";
 export { CLIENT_OPTIONS } from "./client/options.js";
 export { withConfigErrors } from "./config/error.js";
-export { STORE_OPTIONS } from "./open-store.js";
-export { inspect } from "./group/inspect.js";
-export type { GroupWatcher } from "./group/observer.js";
+export { STORE_OPTIONS } from "./embedded/open-store.js";
+export { inspect } from "./offline/inspect-group.js";
+export type { GroupWatcher } from "./node/group/observer.js";
 export { formatInspection } from "../storage/index.js";

@@ -1,5 +1,5 @@
 // Tells whether an attempt to connect has found the server's address vacant, which suggests that its process has died.
-// Only the crash hint uses this (server/peers/crash-hints.ts), so the errors have no field for it.
+// Only the crash hint uses this (server/node/peers/crash-hints.ts), so the errors have no field for it.
 
 /**
  * A port without a process refuses. A proxy in front of it accepts the connection, and then hangs up or resets it

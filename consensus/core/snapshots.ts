@@ -8,8 +8,8 @@ import type { Slice } from "./types.js";
 /**
  * The id of the server that sent each received snapshot. With Paxos, that need not be the leader.
  *
- * Only server/group/integrity.ts reads it, to know whose state a node has copied. That code sees nothing but the blob
- * on its way to storage, so the blob is the key.
+ * Only server/node/group/integrity.ts reads it, to know whose state a node has copied. That code sees nothing but the
+ * blob on its way to storage, so the blob is the key.
  */
 export const snapshotSenders = new WeakMap<SnapshotBlob, number>();
 

@@ -16,7 +16,8 @@ export type { LeaseExpiryOptions };
 
 /**
  * Carries the times of grants and keep-alives from one leader to the next, outside the log. That is possible if
- * processes on one machine share a data directory and take turns as its leader (server/shared/lease-ledger.ts).
+ * processes on one machine share a data directory and take turns as its leader
+ * (server/embedded/shared/lease-ledger.ts).
  */
 export interface RenewalRecord {
   /** Called for each grant and keep-alive, before the holder gets its reply. */

@@ -1,5 +1,5 @@
-// A capture is a group's state, frozen at one moment for an online backup. The leader (sender.ts) encodes it one piece
-// at a time, as the client pulls the pieces.
+// A capture is a group's state, frozen at one moment for an online backup. The leader (../node/backup/sender.ts)
+// encodes it one piece at a time, as the client pulls the pieces.
 
 import { concatBytes, type Clock } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";

@@ -8,7 +8,7 @@ import type { StateLimits } from "../../service/internal.js";
 import { DEFAULT_USER } from "../../transport/index.js";
 import { DEFAULT_GROUP, nodeSettings } from "../config/settings.js";
 import { stateLimitsOf } from "../config/state-limits.js";
-import { MAX_PREFIX_LENGTH, MAX_PREFIXES, USER_NAME } from "../users/users.js";
+import { MAX_PREFIX_LENGTH, MAX_PREFIXES, USER_NAME } from "../system-group/users.js";
 
 /** A user of etcd. A restore does not create it, because its password and its ranges have no equivalent. */
 export interface EtcdUser {

@@ -22,7 +22,7 @@ import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seed-addresses.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
-import { refusalOf } from "../peers/local-end.js";
+import { refusalOf } from "./ends.js";
 import { Home, withRestartAdvice } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MemberPolls } from "./member-polls.js";

@@ -24,7 +24,7 @@ import { resolveCluster } from "../config/config.js";
 import { clientKeyring } from "../config/credential-files.js";
 import { withConfigErrors } from "../config/error.js";
 import { clusterSettings, NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../config/settings.js";
-import { refusalOf, withFailFast } from "../peers/local-end.js";
+import { refusalOf, withFailFast } from "../client/ends.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { GROUP_SERVICE, groupEnd } from "../protocol/group-routes.js";
 import type { BatchResults, Command } from "./callback.js";

@@ -4,12 +4,12 @@
 import { EventEmitter } from "node:events";
 
 import { checkIsOptions, InvalidArgumentError } from "../../runtime/index.js";
-import type { CloseOptions, NodeOptions } from "../parts/node-options.js";
+import type { CloseOptions, NodeOptions } from "../node/options.js";
 import { ConfigError } from "../config/error.js";
 import type { NodeConfig } from "../config/settings.js";
-import type { KvNode } from "../node.js";
+import type { KvNode } from "../node/node.js";
 import type { NodeStatus } from "../protocol/status.js";
-import { makeNode } from "../start.js";
+import { makeNode } from "../node/start.js";
 import { CallbackMachine, isCommand, type PaxosCallback, type PaxosStateMachine } from "./callback.js";
 import { oldFormat } from "./old/format-1.js";
 import { paxosSettings, resolvePaxosConfig, type PaxosConfig, type PaxosSettings } from "./config.js";

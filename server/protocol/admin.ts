@@ -1,5 +1,5 @@
 // The messages of a node's admin service (status, users, members and the like), and of the RPC `Meet`, with which nodes
-// exchange the ids of their data directories (../identity/admission.ts). Nodes and clients share these types.
+// exchange the ids of their data directories (../node/joining/admission.ts). Nodes and clients share these types.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -93,7 +93,7 @@ export interface UserRecord extends User {
  *
  * Authentication is mutual, so a user's secret also contains the nodes' public key. The nodes derive that key pair from
  * the secret that they share, and so it changes with that secret. The cluster then keeps the old pair, as a "retired
- * key", so that the users' existing secrets still work (../users/rotation.ts).
+ * key", so that the users' existing secrets still work (../node/users/rotation.ts).
  */
 export interface UsersOverview {
   /** The nodes' current public key, which goes into each new secret of a user. */
@@ -122,7 +122,7 @@ export interface KnownPeer {
   readonly incarnation: string;
   /**
    * Whether the node that keeps this record was fresh when it met the peer: it had a new data directory, and was not
-   * allowed to vote yet. If it has been admitted since, the peer is a founder; see identity/seek-admission.ts.
+   * allowed to vote yet. If it has been admitted since, the peer is a founder; see ../node/joining/seek-admission.ts.
    */
   readonly metFresh: boolean;
 }

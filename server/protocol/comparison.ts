@@ -1,6 +1,6 @@
 // The types and the majority rules of a replica comparison, in which the replicas of a group hash their states at one
-// log index (../group/comparer.ts). Nodes and clients share them. The dashboard imports this module, so it must not use
-// Node.js APIs.
+// log index (../node/group/comparer.ts). Nodes and clients share them. The dashboard imports this module, so it must
+// not use Node.js APIs.
 
 /** The service with which the replicas of one group compare their states. Only peers may call it. */
 export const REPLICA_SERVICE = "Replica";

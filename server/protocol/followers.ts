@@ -1,5 +1,5 @@
 // Tracks which member list each connected client has received through its long poll (members.ts). A change of members
-// waits until those clients know the new addresses (../membership/announcements.ts). A "follower" here is such a
+// waits until those clients know the new addresses (../node/membership/announcements.ts). A "follower" here is such a
 // client, and not a Raft follower.
 
 import type { Clock } from "../../runtime/index.js";

@@ -17,7 +17,7 @@ export const MEMBERS_POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
 
 /**
  * The service through which a group's leader learns that clients and the shard map have the addresses of new members;
- * see membership/announcements.ts.
+ * see ../node/membership/announcements.ts.
  */
 export const ANNOUNCEMENTS_SERVICE = "Announcements";
 

@@ -1,9 +1,9 @@
 // Describes a split: nodes from before a restore run beside the restored ones. The two sides refuse each other, but
 // each may have a leader and take writes. That happens if a survivor is restored, and the lost majority boots again
-// while it cannot reach the restored nodes (../membership/succession.ts).
+// while it cannot reach the restored nodes (../node/joining/succession.ts).
 //
-// Clients (../client/split-warning.ts) and nodes (../peers/split-watch.ts) each notice a split by themselves, because
-// either may be the only one that reaches both sides.
+// Clients (../client/split-warning.ts) and nodes (../node/peers/split-watch.ts) each notice a split by themselves,
+// because either may be the only one that reaches both sides.
 
 import { floorOf } from "./instance.js";
 

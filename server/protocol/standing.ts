@@ -39,7 +39,7 @@ export interface Standing {
   readonly hasLeader?: boolean;
   /** Whether it has known one since its process started. */
   readonly hasKnownLeader?: boolean;
-  /** The floor of the latest restore that the node has outlived, or 0; see ../membership/succession.ts. */
+  /** The floor of the latest restore that the node has outlived, or 0; see ../node/joining/succession.ts. */
   readonly outlivedFloor?: number;
   /** Whether the node may take part in consensus with its data directory. */
   readonly isAdmitted: boolean;

@@ -84,7 +84,9 @@ export type Step<T> = (request: T, proceed: Next<T>) => Reply | Promise<Reply>;
 /** A step for both writes and reads. */
 export type SharedStep<C, Q> = <T extends Write<C> | Read<Q>>(request: T, proceed: Next<T>) => Reply | Promise<Reply>;
 
-/** The optional steps that a node, the process that hosts this service, adds to the chains (server/group/group.ts). */
+/**
+ * The optional steps that a node, the process that hosts this service, adds to the chains (server/node/group/group.ts).
+ */
 export interface NodeSteps<C, Q> {
   /** Writes an audit line when an operator revokes another user's lease. */
   readonly auditLeases?: Step<Write<C>> | undefined;

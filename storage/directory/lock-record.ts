@@ -229,7 +229,8 @@ export class LockRecord {
 
     this.#state = "taken over";
     try {
-      // Remove the socket's file too, because server/shared/ tries to get a new lock only if that file is missing.
+      // Remove the socket's file too, because server/embedded/shared/ tries to get a new lock only if that file is
+      // missing.
       unlinkSync(join(this.#directory, this.#lockName));
     } catch {
       // The state alone stops the writes.

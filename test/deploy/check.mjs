@@ -177,7 +177,7 @@ async function compose() {
   const config = ["docker-compose", "--file", join(deploy, "docker/compose.yaml"), "config", "--format", "json"];
   await assert.rejects(run(config, { KVRAFT_SECRET: "" }), /put KVRAFT_SECRET in .env/);
   const { services } = JSON.parse(await run(config, { KVRAFT_SECRET: secret }));
-  const { refusalOf } = await fromClone("server/monitoring/http.js");
+  const { refusalOf } = await fromClone("server/node/monitoring/http.js");
   const nodes = [];
   const containers = [];
   for (const [host, { environment, volumes, ports }] of Object.entries(services)) {

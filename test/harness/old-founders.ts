@@ -1,7 +1,7 @@
 // Releases before 0.14.0 began a cluster with a majority of its founders. Such clusters still run, so tests make them
 // by admitting the nodes in node.json.
 
-import { decode, encode } from "../../server/identity/identity-file.js";
+import { decode, encode } from "../../server/node/identity/identity-file.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../tools/sweep/nodes/machine.js";
 import { writeFile } from "./sim/node-story.js";

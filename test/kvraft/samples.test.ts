@@ -8,7 +8,7 @@ import { CALLS } from "../../kvraft/client/call-table.js";
 import { OpKind } from "../../kvraft/commands.js";
 import { CALL_SAMPLES, COMMAND_SAMPLES } from "../harness/samples.js";
 import { METHODS as DIFFERENTIAL_METHODS } from "../releases/differential/methods/index.js";
-import { nativeCommands } from "../security/costly-inputs.js";
+import { nativeCommands } from "../security/walks/costly-inputs.js";
 import { COSTLY_CASES } from "./store/costly-cases.js";
 
 const METHODS = Object.keys(CALLS);
@@ -36,7 +36,7 @@ function additionsFor(name: string): string[] {
       `in test/kvraft/store/costly-cases.ts, add the states in which "${name}" has much work`,
     (needsCosts || name === "get") &&
       !(name in nativeCommands(64)) &&
-      `in test/security/costly-inputs.ts, add the costliest "${name}" to nativeCommands`,
+      `in test/security/walks/costly-inputs.ts, add the costliest "${name}" to nativeCommands`,
     METHODS.includes(name) &&
       !COMPARED.includes(`clerk.${name}`) &&
       `in test/releases/differential/methods/, add a call "clerk.${name}", to compare it with the releases`,

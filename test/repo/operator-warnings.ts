@@ -25,54 +25,56 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     "closed for an error": REFUSED,
   },
 
-  "server/assembly/start-group.ts": { describeHandover: "The older node serves, and this one writes nothing." },
-  "server/assembly/assembly.ts": {
+  "server/node/start-group.ts": { describeHandover: "The older node serves, and this one writes nothing." },
+  "server/node/assembly.ts": {
     "maxConnections is lowered": "Connections beyond the lower limit are refused.",
     "no reply yet": ONLY_WAITS,
     ", reason)": "The node has been removed, and closes.",
     "enableDataPersistence is off": "The operator has asked for a node without a disk.",
   },
-  "server/assembly/gone-files.ts": { "the files are back": "The node has checked that they are its own, unchanged." },
-  "server/assembly/past-credentials.ts": { "the disk is full": "The node must start, so that keys can be deleted." },
-  "server/audit/audit-log.ts": { "denied:": REFUSED },
+  "server/node/files/gone-files.ts": { "the files are back": "The node has checked that they are its own, unchanged." },
+  "server/node/ports/past-credentials.ts": { "the disk is full": "The node must start, so that keys can be deleted." },
+  "server/node/audit/audit-log.ts": { "denied:": REFUSED },
   "server/client/split-warning.ts": { "{}, message": PASSES_ON },
   "server/config/credential-files.ts": { "keeping the old one": "The old credentials admit no new party." },
   "server/connect.ts": {
     "no reply yet": ONLY_WAITS,
     "restored from a backup": "The signals of those locks and leases have aborted.",
   },
-  "server/group/history.ts": { EVICTED: "A reader that needs those revisions fails with COMPACTED." },
-  "server/group/integrity.ts": { "agrees with the majority": REPAIRED },
-  "server/group/rebuilder.ts": { "has copied the state": REPAIRED },
-  "server/group/scrubber.ts": { "are replaced": REPAIRED },
-  "server/group/step-down.ts": { "transfer failed": "An election follows instead." },
-  "server/group/storage.ts": { recovered: "The start has dropped only writes that were never acknowledged." },
-  "server/membership/joining.ts": { "identity.founders": "The stored members count, and the setting changes none." },
-  "server/monitoring/slowness-watch.ts": { "${text}; ${advice}": "Slow is not wrong." },
-  "server/open-store.ts": { "dir: dataDir": PASSES_ON },
-  "server/parts/node-files.ts": {
+  "server/node/group/history.ts": { EVICTED: "A reader that needs those revisions fails with COMPACTED." },
+  "server/node/group/integrity.ts": { "agrees with the majority": REPAIRED },
+  "server/node/group/rebuilder.ts": { "has copied the state": REPAIRED },
+  "server/node/group/scrubber.ts": { "are replaced": REPAIRED },
+  "server/node/group/step-down.ts": { "transfer failed": "An election follows instead." },
+  "server/node/group/storage.ts": { recovered: "The start has dropped only writes that were never acknowledged." },
+  "server/node/joining/joining.ts": { "identity.founders": "The stored members count, and the setting changes none." },
+  "server/node/monitoring/slowness-watch.ts": { "${text}; ${advice}": "Slow is not wrong." },
+  "server/embedded/open-store.ts": { "dir: dataDir": PASSES_ON },
+  "server/node/files/node-files.ts": {
     OUTDATED_WARNING: "The node serves nothing from those files, and keeps them.",
     "has replaced this node": REPAIRED,
     "was not compacted": "The log has every write, so the next start is only slower.",
   },
-  "server/peers/await-name.ts": { "to resolve": "The node has not begun to serve." },
-  "server/peers/loopback-name.ts": { "${warning}": "To its peers, the node is only down." },
-  "server/shard-duties/node-mover.ts": {
+  "server/node/peers/await-name.ts": { "to resolve": "The node has not begun to serve." },
+  "server/node/peers/loopback-name.ts": { "${warning}": "To its peers, the node is only down." },
+  "server/node/shards/node-mover.ts": {
     "is abandoned": "An operator has ordered that.",
     "has returned": "The group has been frozen, and serves no key.",
   },
-  "server/space/keeper.ts": { "replacing the logs": "A snapshot holds all that its log did." },
-  "server/space/kept-files.ts": { "are deleted": "Those files are only evidence, and their replacement is verified." },
-  "server/start.ts": {
+  "server/node/space/keeper.ts": { "replacing the logs": "A snapshot holds all that its log did." },
+  "server/node/space/kept-files.ts": {
+    "are deleted": "Those files are only evidence, and their replacement is verified.",
+  },
+  "server/node/start.ts": {
     "chmod 600": "Volumes of containers often fix the mode, and a refusal would not take back a read.",
     "the secret looks like": "The text is a valid secret, and the users' secrets derive from it.",
     "warning.message": "The operator has chosen that address without TLS, as behind a proxy or on a private network.",
   },
-  "server/users/node-credentials.ts": {
+  "server/node/users/node-credentials.ts": {
     "may not work": "Each peer checks the certificate itself, and refuses a bad one.",
     "{}, warning": "A certificate that has expired is refused, so this only gives notice.",
   },
-  "server/users/rotation.ts": { "removed too early": "Those users are refused until the secret is back." },
+  "server/node/users/rotation.ts": { "removed too early": "Those users are refused until the secret is back." },
 
   "tools/cli/backup/backup.ts": {
     keepsForeign: "The backup is complete, and no file was removed that could be the last good one.",

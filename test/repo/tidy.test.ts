@@ -30,7 +30,7 @@ describe("tidy", () => {
     );
   });
   test("no import goes upwards or past a module's entry point", () => expect(layerProblems(tree)).toEqual([]));
-  test.each(["server", "tools/sweep"])("imports inside %s/ keep the order of its README", (folder) => {
+  test.each(["server", "server/node", "tools/sweep"])("imports inside %s/ keep the order of its README", (folder) => {
     expect(orderProblems(tree, folder, readFileSync(`${root}${folder}/README.md`, "utf8"))).toEqual([]);
   });
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));

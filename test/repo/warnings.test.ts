@@ -56,10 +56,10 @@ const OF_THE_LIBRARY: Reasons = {
   "runtime/options/arguments.ts": {
     "(message)": "A harness may pass a partial stand-in. If that lacks something, the call throws.",
   },
-  "server/assembly/gone-files.ts": {
+  "server/node/files/gone-files.ts": {
     "(message)": "The node has stopped serving, and its calls fail. The warning tells a program that makes none.",
   },
-  "server/backup/download.ts": {
+  "server/admin/backup/download.ts": {
     "${LAST_COPY}": "This is a rescue: the node's memory holds the last copy.",
   },
   "server/client/split-warning.ts": {
@@ -69,19 +69,19 @@ const OF_THE_LIBRARY: Reasons = {
   "server/config/store-path.ts": {
     "warn(problem)": "The store exists, and must open so that its keys can be moved.",
   },
-  "server/parts/node-files.ts": {
+  "server/node/files/node-files.ts": {
     "was deleted, and is taken again": "The node has checked that no other process has written its files.",
     "this.#warn(message)": "The node waits for a lock, or git may see its files. Neither changes the data.",
   },
-  "server/shared/handle.ts": {
+  "server/embedded/shared/handle.ts": {
     "Pass the same options": "One set of limits is in force. A refusal would stop a rolling reload that changes one.",
     "have no reply yet": "The calls only wait, within their timeouts.",
   },
-  "server/space/replay-check.ts": {
+  "server/node/space/replay-check.ts": {
     replayWarning: "It is about old data, which must open.",
     "which has failed": "The group does not serve, and its log stays as it is.",
   },
-  "server/space/snapshot-planner.ts": {
+  "server/node/space/snapshot-planner.ts": {
     CLOSED_TOO_EARLY: "The log has every write, so the next start is only slower.",
   },
   "sim/scheduler.ts": {

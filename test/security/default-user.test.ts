@@ -7,7 +7,7 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { checkSpreadable } from "../../server/client/store-users.js";
+import { checkSpreadable } from "../../server/admin/store-users.js";
 import { backupFromDirectory, connect, restore, type KvClient, type NodeOptions } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
@@ -16,7 +16,7 @@ import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
 import { Authority } from "../transport/certificates.js";
 import { closed, SECRET } from "./etcd-scene.js";
-import { PemFiles } from "./pem-files.js";
+import { PemFiles } from "./certificates/pem-files.js";
 
 const INVALID = { code: "INVALID_ARGUMENT" };
 const authority = new Authority("the cluster's");

@@ -5,7 +5,7 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { decode, encode } from "../../server/identity/identity-file.js";
+import { decode, encode } from "../../server/node/identity/identity-file.js";
 import { connect, openStore, restore } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";

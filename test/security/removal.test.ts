@@ -3,8 +3,8 @@ import { X509Certificate } from "node:crypto";
 import { describe, expect, test } from "vitest";
 
 import { connect, type KvClient } from "../../server/index.js";
-import { SystemState } from "../../server/users/system-state.js";
-import { MAX_REMOVED, asLogged, removeUser, setUser } from "../../server/users/users.js";
+import { SystemState } from "../../server/system-group/system-state.js";
+import { MAX_REMOVED, asLogged, removeUser, setUser } from "../../server/system-group/users.js";
 import { clientNamesOf, clientOf, namesAnyNode } from "../../transport/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";

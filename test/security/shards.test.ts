@@ -3,8 +3,8 @@
 import { expect, onTestFinished, test } from "vitest";
 
 import { connect, countKeys, type KvClient, type KvNode, type NodeOptions } from "../../server/index.js";
-import { StoreRoutes } from "../../server/shards/store-routes.js";
-import { setUser } from "../../server/users/users.js";
+import { StoreRoutes } from "../../server/client/store-routes.js";
+import { setUser } from "../../server/system-group/users.js";
 import { ShardKind } from "../../shards/internal.js";
 import { Groups } from "../../shards/mover/groups.js";
 import { socketsOf } from "../../sim/internal.js";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { Client, makeRaft, Network, Persister, Server, simulate, startService } from "../../index.js";
-import { engines } from "../../server/group/engines.js";
+import { engines } from "../../server/node/group/engines.js";
 import { backupFromDirectory, type KvNode, PaxosClient, PaxosNode, restore, startNode } from "../../server/index.js";
 import { openStorage } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";

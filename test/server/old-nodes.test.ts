@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { RELEASE } from "../../server/config/release.js";
-import { checkReleases } from "../../server/monitoring/readiness.js";
+import { checkReleases } from "../../server/health/readiness.js";
 import { oldLeaderError } from "../../server/protocol/old-leader.js";
 
 const LEADER = { isSettled: true, isCaughtUp: true, clusterVersion: 1 };

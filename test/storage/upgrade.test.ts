@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { EntryType } from "../../consensus/index.js";
 import { SnapshotBlob } from "../../runtime/index.js";
-import { engines } from "../../server/group/engines.js";
+import { engines } from "../../server/node/group/engines.js";
 
 // Version 0.1 identified servers by their index in the node list, and its ballots depended on the number of nodes.
 const IDS = [3, 5, 9];

@@ -11,7 +11,7 @@ import { Discovery } from "../../server/client/discovery.js";
 import { Router } from "../../server/client/router.js";
 import { resolveCluster } from "../../server/config/config.js";
 import type { NodeAddress } from "../../server/index.js";
-import { StoreRoutes } from "../../server/shards/store-routes.js";
+import { StoreRoutes } from "../../server/client/store-routes.js";
 import { BatchAt, batchesIn, EntryKind, PlainEntryAt, type Entry } from "../../service/entries.js";
 import { Client } from "../../service/internal.js";
 import { RoutedAt, ShardKind, type GroupReport, type ShardCommand, type ShardQuery } from "../../shards/protocol.js";

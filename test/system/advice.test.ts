@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { shell } from "../../runtime/index.js";
-import { readText } from "../../server/identity/identity-file.js";
+import { readText } from "../../server/node/identity/identity-file.js";
 import { nodeDisk } from "../../storage/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";

@@ -69,7 +69,7 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   await cluster.start(wiped);
 }
 
-// server/simulated/group/failover.test.ts shows that the two do not wait for the third.
+// server/simulated/node/group/failover.test.ts shows that the two do not wait for the third.
 crashTest(
   "two nodes work while the third is down from the beginning, and it catches up when it starts",
   { settings: { electionTimeout: TIMEOUT_MS } },

@@ -1,5 +1,5 @@
 // @module-tag slow
-// Faults of a shared store. Those of missing files are in ../server/open-store/gone-files.test.ts.
+// Faults of a shared store. Those of missing files are in ../server/embedded/gone-files.test.ts.
 
 import { chownSync, existsSync, lstatSync, readdirSync, renameSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";

@@ -13,8 +13,8 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
-import { SOCKET_CLUSTER_ID } from "../../server/shared/link.js";
-import { localSockets } from "../../server/shared/sockets.js";
+import { SOCKET_CLUSTER_ID } from "../../server/embedded/shared/link.js";
+import { localSockets } from "../../server/embedded/shared/sockets.js";
 import { nodeDisk, socketAddressesIn } from "../../storage/index.js";
 import { connectTo } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";

@@ -18,7 +18,7 @@ import { promisify, stripVTControlCharacters } from "node:util";
 import { expect, test } from "vitest";
 
 import { findCluster } from "../../server/config/find-cluster.js";
-import { UNFINISHED } from "../../server/identity/identity-file.js";
+import { UNFINISHED } from "../../server/node/identity/identity-file.js";
 import { connect, openStore } from "../../server/index.js";
 import { prepareDirectory } from "../../tools/cli/cluster/plan.js";
 import { readText, ROOT } from "../harness/documents.js";

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { describeLoading } from "../../server/protocol/loading.js";
-import { readLoading } from "../../server/shared/loading-file.js";
+import { readLoading } from "../../server/embedded/shared/loading-file.js";
 import type { Outside } from "./outside.js";
 import { ProgressBar } from "./progress.js";
 

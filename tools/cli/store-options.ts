@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { InvalidArgumentError, nonEmpty, setting, sourcesOf } from "../../runtime/index.js";
 import { DEFAULT_GROUP } from "../../server/config/settings.js";
 import type { KvClient } from "../../server/connect.js";
-import type { DirectoryClient } from "../../server/shared/directory-client.js";
+import type { DirectoryClient } from "../../server/embedded/shared/directory-client.js";
 import { readFlags, warn, type Texts } from "./command.js";
 import { addActionsOn, clientFlags, readCallFlags, withClient } from "./options.js";
 import type { AddAction, ClientContext, ClientUse, Completer } from "./options.js";
@@ -61,7 +61,7 @@ export async function withStore(
   await checkInput?.();
 
   // A command that calls a cluster must not pay for loading the code of a whole node, so it is imported only here.
-  const { openDirectory } = await import("../../server/shared/directory-client.js");
+  const { openDirectory } = await import("../../server/embedded/shared/directory-client.js");
   const { LoadingBar } = await import("./loading-bar.js");
   const bar = new LoadingBar(dataDir, outside);
   const client = await bar.whileOpening(

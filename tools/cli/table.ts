@@ -1,6 +1,6 @@
 import { visibleLine } from "../../runtime/index.js";
 
-export { bytes } from "../../server/monitoring/figures.js";
+export { bytes } from "../../server/health/figures.js";
 
 /** Formats rows as a table in which each column is as wide as its widest cell. Each row stays on its line. */
 export function table(cells: readonly (readonly string[])[]): string {

@@ -1,6 +1,6 @@
 // The dashboard's list of findings: what is wrong with the cluster, and what to do about it.
 
-import type { Finding } from "../../server/monitoring/findings.js";
+import type { Finding } from "../../server/health/findings.js";
 import { byId, el, fill } from "../visualizer/page/dom.js";
 
 let shown = "";

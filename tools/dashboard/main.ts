@@ -2,9 +2,9 @@
 // status of all nodes, and redraws the findings, the tables and the charts in page.html.
 
 import type { ClientFlags } from "../../server/config/client-flags.js";
-import { bytes, count, percent, SHARD_GROUP_COLUMNS } from "../../server/monitoring/figures.js";
-import type { Report } from "../../server/monitoring/http.js";
-import { loadBetween, transferCommand, viewOf, type Load, type NodeView } from "../../server/monitoring/rates.js";
+import { bytes, count, percent, SHARD_GROUP_COLUMNS } from "../../server/health/figures.js";
+import type { Report } from "../../server/node/monitoring/http.js";
+import { loadBetween, transferCommand, viewOf, type Load, type NodeView } from "../../server/health/rates.js";
 import type { Sample } from "../../server/protocol/status.js";
 import { FULL, fullness, NEARLY_FULL } from "../../server/protocol/store-status.js";
 import { byId, copyText, el, fill } from "../visualizer/page/dom.js";

@@ -1,6 +1,6 @@
 // Derives the role that the dashboard's table shows for each node from the nodes' statuses.
 
-import type { NodeView } from "../../server/monitoring/rates.js";
+import type { NodeView } from "../../server/health/rates.js";
 
 /**
  * Returns the ids of a group's learners. It trusts the node that is furthest ahead, because a learner that is still

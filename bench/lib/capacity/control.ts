@@ -7,7 +7,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import type * as Runtime from "../../../runtime/index.js";
-import type * as Server from "../../../server/node.js";
+import type * as Server from "../../../server/node/node.js";
 import { requireInstalled } from "../package.js";
 import { answer } from "./ipc.js";
 import type { Pace } from "./system.js";

@@ -1,4 +1,5 @@
-// Detects that the replay of an old log may have lost writes, so that the node can warn (server/space/replay-check.ts).
+// Detects that the replay of an old log may have lost writes, so that the node can warn
+// (server/node/space/replay-check.ts).
 //
 // Releases 0.3.0 to 0.5.0 have a bug on Node 25.4 and later: if a put or an append leaves a long text, they may store
 // NUL bytes (0x00) in place of its end. Their log has the whole text. That can make a replay differ from the original

@@ -2,7 +2,7 @@ import { dirname, join } from "node:path";
 
 import { forkRandom, type Disk, type Runtime } from "../../../runtime/index.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "../../../server/backup/format.js";
-import { restore, type RestoreOptions, type RestoreReport } from "../../../server/backup/restore.js";
+import { restore, type RestoreOptions, type RestoreReport } from "../../../server/offline/restore.js";
 import { SimDisk } from "../../../sim/index.js";
 import { openStorage } from "../../../storage/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";

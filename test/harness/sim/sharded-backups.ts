@@ -2,7 +2,7 @@ import { dirname } from "node:path";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { restore, type RestoreOptions } from "../../../server/index.js";
-import { GroupConnection } from "../../../server/shards/group-connection.js";
+import { GroupConnection } from "../../../server/client/group-connection.js";
 import { makeMapClerk } from "../../../shards/internal.js";
 import { SimDisk, socketsOf } from "../../../sim/internal.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";

@@ -4,7 +4,7 @@
 // - In a sharded store, an atomic call stays within one folder. So these tests keep their keys in "t/".
 // - Only `openStore` and `connect` take a default timeout.
 // - A Clerk from `makeClerk` warns only if its runtime has `warn`, and the simulator warns when a seed has ended.
-// - Only a store in memory follows fake timers (test/server/open-store/fake-timers.test.ts).
+// - Only a store in memory follows fake timers (test/server/embedded/fake-timers.test.ts).
 // - Only an `openStore` has `backup`, and closing it also closes its store, unless that is shared.
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";

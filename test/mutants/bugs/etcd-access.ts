@@ -18,7 +18,7 @@ export const etcdAccessMutants: readonly Mutant[] = [
         "this.#open()",
       ],
     ],
-    scripts: ["test/security/audit-walk.test.ts"],
+    scripts: ["test/security/walks/audit-walk.test.ts"],
   },
   {
     name: "client-secret-logs-in-as-root",
@@ -61,7 +61,9 @@ export const etcdAccessMutants: readonly Mutant[] = [
   {
     name: "removed-user-becomes-default",
     bug: "the certificate of a removed user gets the rights of the default user",
-    edits: [["server/users/users.ts", "return this.#removed.has(name);", "return this.#removed.has(name) && false;"]],
+    edits: [
+      ["server/system-group/users.ts", "return this.#removed.has(name);", "return this.#removed.has(name) && false;"],
+    ],
     scripts: ["test/security/removal.test.ts"],
   },
   {

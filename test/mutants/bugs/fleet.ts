@@ -21,11 +21,11 @@ export const fleetMutants: readonly Mutant[] = [
     bug: "a node keeps asking its configured addresses, and exits as removed on another cluster's member list",
     edits: [
       [
-        "server/membership/staying.ts",
+        "server/node/joining/staying.ts",
         "if (ours !== null && theirs !== null) return ours === theirs;",
         "if (ours !== null && theirs !== null) return true;",
       ],
-      ["server/membership/staying.ts", "      if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;\n", ""],
+      ["server/node/joining/staying.ts", "      if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;\n", ""],
       [
         "transport/instance.ts",
         "caller === null || called === caller) return null;",
@@ -40,7 +40,7 @@ export const fleetMutants: readonly Mutant[] = [
     name: "fleet-trial-followed",
     bug: "a trial looks like a real restore, and clients move to it while their cluster serves",
     edits: [
-      ["server/backup/restore.ts", 'trial: boolean(options.trial ?? false, "trial"),', "trial: false,"],
+      ["server/offline/restore.ts", 'trial: boolean(options.trial ?? false, "trial"),', "trial: false,"],
       ["server/client/home.ts", "!link.isRetired && this.#isRestoreOfHome(link)", "this.#isRestoreOfHome(link)"],
       [
         "server/client/home.ts",
@@ -71,7 +71,7 @@ export const fleetMutants: readonly Mutant[] = [
     bug: "each group promotes a new node without regard to the others",
     edits: [
       [
-        "server/membership/system.ts",
+        "server/node/membership/system.ts",
         "[promotions.allows(id), this.announcements.allowsPromotion(id, address)].every(Boolean)",
         "[promotions, id, address].every(Boolean)",
       ],
@@ -83,7 +83,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-logged-address-wins",
     bug: "nodes call only the logged addresses, so a cluster that has moved elects no leader",
-    edits: [["server/membership/moves.ts", "      this.#peers.redirect(member, found.node);\n", ""]],
+    edits: [["server/node/joining/moves.ts", "      this.#peers.redirect(member, found.node);\n", ""]],
     scenario: "fleet",
     steps: ["replace", "readdress"],
     sweep: 60,
@@ -99,7 +99,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-abandoned-group-serves",
     bug: "an abandoned group that returns is left alone",
-    edits: [["server/shard-duties/node-mover.ts", "      abandonKeeper.notice(state);\n", ""]],
+    edits: [["server/node/shards/node-mover.ts", "      abandonKeeper.notice(state);\n", ""]],
     scenario: "fleet",
     steps: ["abandonGroup"],
     sweep: 60,
@@ -107,7 +107,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-refill-ignores-backup",
     bug: "lost shards begin empty although the operator has given a backup",
-    edits: [["server/shards/abandon.ts", "saved: backup?.read", "saved: undefined"]],
+    edits: [["server/admin/shards/abandon.ts", "saved: backup?.read", "saved: undefined"]],
     scenario: "fleet",
     steps: ["abandonGroup"],
     sweep: 60,
@@ -115,7 +115,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-users-not-reconciled",
     bug: "a user that was removed while a shard group was down stays there",
-    edits: [["server/shard-duties/user-keeper.ts", "if (followed.lastSeen?.text !== bothTables) ", ""]],
+    edits: [["server/node/shards/user-keeper.ts", "if (followed.lastSeen?.text !== bothTables) ", ""]],
     scenario: "fleet",
     steps: ["joinGroup", "removeUser"],
     sweep: 60,
@@ -145,7 +145,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-copy-is-a-witness",
     bug: "a wrong replica and its copy outvote the right one",
-    edits: [["server/group/comparer.ts", "found.isConclusive ?", "true ?"]],
+    edits: [["server/node/group/comparer.ts", "found.isConclusive ?", "true ?"]],
     scenario: "fleet",
     steps: ["diverge"],
     sweep: 60,
@@ -157,7 +157,7 @@ export const fleetMutants: readonly Mutant[] = [
       ["shards/server/host.ts", "|| !needsVote ||", "|| true ||"],
       ["shards/server/host.ts", "refusal = needsVote ?", "refusal = false ?"],
     ],
-    scripts: ["test/server/simulated/group/wrong-replica-output.test.ts"],
+    scripts: ["test/server/simulated/node/group/wrong-replica-output.test.ts"],
     note: "a fleet's wrong replica is rarely the one that sends a shard",
   },
 ];

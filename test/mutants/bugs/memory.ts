@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from "../mutant.js";
 
 const LEADER_ALONE: Edit = [
-  "server/membership/shared-limits.ts",
+  "server/node/memory/shared-limits.ts",
   "return [leader, ...majorities];",
   "return [leader, ...majorities.slice(0, 0)];",
 ];

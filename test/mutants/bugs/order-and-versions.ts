@@ -62,31 +62,31 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     name: "version-rises-before-other-groups",
     bug: "a group that has removed an old node raises the cluster version while another group still has that node",
     edits: [["service/server/upgrader.ts", "cluster = hasUnpolledMembers ?", "cluster = false ?"]],
-    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+    scripts: ["test/server/simulated/node/joining/old-member.test.ts"],
   },
   {
     name: "version-waits-for-stopped-group",
     bug: "a group that has stopped or is being dropped holds the cluster version for good",
     edits: [
       [
-        "server/assembly/cluster-view.ts",
+        "server/node/cluster-view.ts",
         "running.length >= majorityOf(voters)",
         "running.length >= 0 * majorityOf(voters)",
       ],
     ],
-    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+    scripts: ["test/server/simulated/node/joining/old-member.test.ts"],
   },
   {
     name: "version-adopted-with-old-member",
     bug: "a group adopts the cluster version of another that has removed one of its members",
     edits: [["service/server/upgrader.ts", "view.versionReachedWith?.(members) ?? ", ""]],
-    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+    scripts: ["test/server/simulated/node/joining/old-member.test.ts"],
   },
   {
     name: "version-adopted-through-an-added-group",
     bug: "an added group that still lists a removed node passes for proof that the node supports its version",
-    edits: [["server/assembly/cluster-view.ts", "atHighest.every(", "atHighest.some("]],
-    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+    edits: [["server/node/cluster-view.ts", "atHighest.every(", "atHighest.some("]],
+    scripts: ["test/server/simulated/node/joining/old-member.test.ts"],
   },
   {
     name: "version-of-the-newest-server",

@@ -125,8 +125,8 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "dead-log-freed-too-late",
     bug: "a log of overwritten values stays until the disk has no room for a burst",
-    edits: [["server/space/keeper.ts", "HEADROOM_FACTOR = 8", "HEADROOM_FACTOR = 1"]],
-    scripts: ["test/server/simulated/space/disk-budget.test.ts"],
+    edits: [["server/node/space/keeper.ts", "HEADROOM_FACTOR = 8", "HEADROOM_FACTOR = 1"]],
+    scripts: ["test/server/simulated/node/space/disk-budget.test.ts"],
   },
   {
     name: "checker-keeps-its-first-guesses",

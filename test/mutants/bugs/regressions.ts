@@ -27,7 +27,7 @@ export const regressionMutants: readonly Mutant[] = [
         "link.isAt(member) && member.id < 0) === true;",
       ],
     ],
-    scripts: ["test/server/monitoring/names.test.ts"],
+    scripts: ["test/server/node/monitoring/names.test.ts"],
   },
   {
     name: "reverted-shard-histories",
@@ -46,12 +46,12 @@ export const regressionMutants: readonly Mutant[] = [
     bug: "a leader that is being replaced takes its successor's address for its own",
     edits: [
       [
-        "server/membership/system.ts",
+        "server/node/membership/system.ts",
         "const listed = members.find((member) => mayBe(",
         "const listed = members.find((member) => member.id === id || mayBe(",
       ],
     ],
-    scripts: ["test/server/simulated/membership/member-changes.test.ts"],
+    scripts: ["test/server/simulated/node/membership/member-changes.test.ts"],
   },
   {
     name: "reverted-text-encoder",
@@ -71,12 +71,12 @@ export const regressionMutants: readonly Mutant[] = [
     bug: "an idle sole voter keeps the limits of a larger node, because no peer reports to it",
     edits: [
       [
-        "server/membership/memory-reports.ts",
+        "server/node/memory/memory-reports.ts",
         "server.raft.status().members.length === 1 &&",
         "server.raft.status().members.length === 0 &&",
       ],
     ],
-    scripts: ["test/server/simulated/membership/unequal-memory.test.ts"],
+    scripts: ["test/server/simulated/node/memory/unequal-memory.test.ts"],
   },
   {
     name: "reverted-slow-disk-pause",
@@ -111,9 +111,9 @@ export const regressionMutants: readonly Mutant[] = [
     name: "reverted-snapshot-commit-space",
     bug: "a blocked log gets no space for the record that commits its snapshot, so it is never freed",
     edits: [
-      ["server/space/keeper.ts", "bytes) ? 0 : this.#logFloor()", "bytes) ? this.#logFloor() : this.#logFloor()"],
+      ["server/node/space/keeper.ts", "bytes) ? 0 : this.#logFloor()", "bytes) ? this.#logFloor() : this.#logFloor()"],
     ],
-    scripts: ["test/server/space/space-keeper.test.ts"],
+    scripts: ["test/server/node/space/space-keeper.test.ts"],
   },
   {
     name: "reverted-timer-spread",
@@ -169,7 +169,7 @@ export const regressionMutants: readonly Mutant[] = [
         "if (!willAdopt || this.#watchedName.clusters.get(this.#target.port)) return HEAD_START_MS;",
       ],
     ],
-    scripts: ["test/server/monitoring/names.test.ts"],
+    scripts: ["test/server/node/monitoring/names.test.ts"],
   },
   {
     name: "reverted-recovered-dns",

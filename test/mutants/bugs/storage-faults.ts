@@ -17,7 +17,7 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "backup-past-a-hole",
     bug: "Paxos entries behind a hole are taken",
-    edits: [["server/backup/directory.ts", "rows.slice(0, hole)", "rows.filter(Boolean)"]],
+    edits: [["server/offline/directory-backup.ts", "rows.slice(0, hole)", "rows.filter(Boolean)"]],
     scripts: ["test/tools/cli/backup/commands.test.ts"],
   },
   {
@@ -42,7 +42,10 @@ export const storageFaultMutants: readonly Mutant[] = [
         "const isMissing = witness.newest < 0;",
       ],
     ],
-    scripts: ["test/server/simulated/identity/lost-files.test.ts", "test/server/simulated/identity/old-copies.test.ts"],
+    scripts: [
+      "test/server/simulated/node/identity/lost-files.test.ts",
+      "test/server/simulated/node/identity/old-copies.test.ts",
+    ],
   },
   {
     name: "cut-log-opens",
@@ -54,7 +57,7 @@ export const storageFaultMutants: readonly Mutant[] = [
         "if (segment.end >= 0) return null;",
       ],
     ],
-    scripts: ["test/server/simulated/identity/cut-log.test.ts"],
+    scripts: ["test/server/simulated/node/identity/cut-log.test.ts"],
   },
   {
     name: "noted-before-it-is-there",
@@ -66,7 +69,7 @@ export const storageFaultMutants: readonly Mutant[] = [
         "    await this.#tools.noteSegment(sequence + 1, 0);\n    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
       ],
     ],
-    scripts: ["test/server/simulated/identity/power-loss.test.ts"],
+    scripts: ["test/server/simulated/node/identity/power-loss.test.ts"],
   },
   {
     name: "overtaken-snapshot-stays",
@@ -110,13 +113,15 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "snapshot-installed-unverified",
     bug: "a snapshot that was damaged on its way is installed",
     edits: [["consensus/core/snapshots.ts", "expected !== this.#checksum) return null;", "expected < 0) return null;"]],
-    scripts: ["test/server/simulated/group/damage.test.ts"],
+    scripts: ["test/server/simulated/node/group/damage.test.ts"],
   },
   {
     name: "divergence-forgotten-at-restart",
     bug: "a diverged replica serves its wrong state again after a restart",
-    edits: [["server/group/integrity.ts", "if (storage?.divergedFrom)", "if (storage?.divergedFrom?.includes(-1))"]],
-    scripts: ["test/server/simulated/group/divergence.test.ts"],
+    edits: [
+      ["server/node/group/integrity.ts", "if (storage?.divergedFrom)", "if (storage?.divergedFrom?.includes(-1))"],
+    ],
+    scripts: ["test/server/simulated/node/group/divergence.test.ts"],
   },
   {
     name: "idle-log-not-sealed",

@@ -27,7 +27,7 @@ function loadedBy(entry) {
 }
 
 function assertOnlyServer(modules) {
-  assert.ok(modules.includes("server/node.js"));
+  assert.ok(modules.includes("server/node/node.js"));
   const strangers = modules.filter((module) => /^(tools|testing|sim|commander)\//.test(module));
   assert.deepEqual(strangers, []);
 }

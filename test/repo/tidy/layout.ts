@@ -213,12 +213,14 @@ function nameOf(module: string): string {
 
 /**
  * Keeps the order inside a folder. Its parts are its subfolders and its own files. The first column of the table in
- * its README lists them, lowest first, and no part may import a later one.
+ * its README lists them, lowest first, and no part may import a later one. A file that is listed by itself has that
+ * place instead of its folder's.
  */
 export function orderProblems(tree: Tree, folder: string, readme: string): string[] {
   const firstColumn = (readme.match(/^\|[^|]+/gm) ?? []).join("");
   const parts = Array.from(firstColumn.matchAll(/`([^`]+)`/g), ([, name]) => `${folder}/${name}`);
-  const rankOf = (path: string): number => parts.findIndex((part) => path.startsWith(part));
+  const rankOf = (path: string): number =>
+    parts.includes(path) ? parts.indexOf(path) : parts.findIndex((part) => path.startsWith(part));
   const files = [...tree.values()].filter(({ path }) => path.startsWith(`${folder}/`));
   const gone = parts.filter((part) => !files.some(({ path }) => path.startsWith(part)));
   const problems = gone.map((part) => `${folder}/README.md: lists ${part}, which does not exist`);

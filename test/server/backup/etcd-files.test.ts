@@ -7,7 +7,7 @@ import { gzipSync } from "node:zlib";
 
 import { expect, test } from "vitest";
 
-import { HintedBytes } from "../../../server/backup/source.js";
+import { HintedBytes } from "../../../server/offline/source.js";
 import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
 import { fileOf, message, Model } from "../../etcd/snapshot/files.js";
 import { kvraft } from "../../harness/process/command-line.js";

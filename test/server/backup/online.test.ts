@@ -3,9 +3,9 @@
 import { describe, expect, test } from "vitest";
 
 import { readBackup } from "../../../server/backup/format.js";
-import { onlineBackup, type BackupRoute } from "../../../server/backup/online.js";
+import { onlineBackup, type BackupRoute } from "../../../server/admin/backup/online.js";
 import { IDLE_MS } from "../../../server/backup/protocol.js";
-import { EVICTABLE_MS, MAX_CAPTURES } from "../../../server/backup/sender.js";
+import { EVICTABLE_MS, MAX_CAPTURES } from "../../../server/node/backup/sender.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { BackupProgress, KvClient } from "../../../server/index.js";
 import { LAST_COPY } from "../../../server/protocol/status.js";

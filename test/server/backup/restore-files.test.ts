@@ -5,7 +5,7 @@ import { OpKind } from "../../../kvraft/internal.js";
 import { encode, type Disk, type Runtime } from "../../../runtime/index.js";
 import { floorAt, scaleWarning } from "../../../server/backup/floor.js";
 import { writeBackup, type BackupEntry } from "../../../server/backup/format.js";
-import { restore, type RestoreOptions } from "../../../server/backup/restore.js";
+import { restore, type RestoreOptions } from "../../../server/offline/restore.js";
 import { openStore } from "../../../server/index.js";
 import { EntryKind } from "../../../service/internal.js";
 import { SimDisk, simulate } from "../../../sim/index.js";

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { readParts, writeBackup } from "../../../server/backup/format.js";
-import { inspect } from "../../../server/backup/inspect.js";
+import { inspect } from "../../../server/offline/inspect-backup.js";
 import { IDLE_MS } from "../../../server/backup/protocol.js";
 import type { KvClient } from "../../../server/index.js";
 import { PAUSE_KEY } from "../../../shards/map.js";

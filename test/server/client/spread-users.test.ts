@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { ClusterUsers } from "../../../server/client/cluster-users.js";
+import { ClusterUsers } from "../../../server/admin/cluster-users.js";
 import { simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";
 

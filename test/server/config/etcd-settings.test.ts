@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { advertisedUrl } from "../../../server/assembly/etcd-port.js";
+import { advertisedUrl } from "../../../server/node/ports/etcd-port.js";
 import { resolveNode } from "../../../server/config/config.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { combine, unknownVariables } from "../../../server/config/sources.js";

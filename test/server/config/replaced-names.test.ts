@@ -6,7 +6,7 @@ import { resolveReplicaConfig } from "../../../consensus/index.js";
 import { findCluster } from "../../../server/config/find-cluster.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { combine } from "../../../server/config/sources.js";
-import { makeNode } from "../../../server/start.js";
+import { makeNode } from "../../../server/node/start.js";
 import { main } from "../../../tools/cli/main.js";
 import { Exit, processOutside } from "../../../tools/cli/outside.js";
 import { resolveLimits } from "../../../transport/index.js";

@@ -7,7 +7,7 @@ import { nodeSettings } from "../../../server/config/settings.js";
 import { readText, ROOT } from "../../harness/documents.js";
 
 /** These files declare settings, and may name one without using it. */
-const DECLARATIONS = ["server/config/settings.ts", "server/open-store.ts"];
+const DECLARATIONS = ["server/config/settings.ts", "server/embedded/open-store.ts"];
 
 test("some code reads each setting of a node", () => {
   const source = ["server", "tools/cli"]

@@ -2,7 +2,7 @@ import type { ReplicatedLog } from "../../../consensus/index.js";
 import type { ClientEnd, Service } from "../../../labrpc/index.js";
 import type { CallOptions, Runtime } from "../../../runtime/index.js";
 import type { EngineName } from "../../../server/config/settings.js";
-import { engines } from "../../../server/group/engines.js";
+import { engines } from "../../../server/node/group/engines.js";
 import { CallbackMachine, isCommand } from "../../../server/mypaxos/callback.js";
 import type { BatchResults, PaxosCallback, PaxosStateMachine } from "../../../server/mypaxos/callback.js";
 import { GroupSender } from "../../../server/mypaxos/sender.js";

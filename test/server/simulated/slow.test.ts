@@ -5,8 +5,8 @@ import { describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { openStore } from "../../../server/index.js";
-import { findingsOf } from "../../../server/monitoring/findings.js";
-import { checkReadiness } from "../../../server/monitoring/readiness.js";
+import { findingsOf } from "../../../server/health/findings.js";
+import { checkReadiness } from "../../../server/health/readiness.js";
 import { allGroups } from "../../../server/protocol/status.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";

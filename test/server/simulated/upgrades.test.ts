@@ -6,7 +6,7 @@ import { KvStore } from "../../../kvraft/internal.js";
 import { decode, encode } from "../../../runtime/index.js";
 import { RELEASE } from "../../../server/config/release.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { UserStore } from "../../../server/users/users.js";
+import { UserStore } from "../../../server/system-group/users.js";
 import {
   CLUSTER_VERSION,
   EntryKind,
@@ -15,8 +15,8 @@ import {
   TEST_CLUSTER_VERSION,
   type StateMachine,
 } from "../../../service/internal.js";
-import { findingsOf } from "../../../server/monitoring/findings.js";
-import { healthOf } from "../../../server/monitoring/health.js";
+import { findingsOf } from "../../../server/health/findings.js";
+import { healthOf } from "../../../server/health/health.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
 import { runNextRelease } from "../../harness/sim/next-release.js";

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 
 import { clientFlagsOf, type ClientFlags } from "../../../server/config/client-flags.js";
 import { startNode } from "../../../server/index.js";
-import { transferCommand } from "../../../server/monitoring/rates.js";
+import { transferCommand } from "../../../server/health/rates.js";
 import type { Sample } from "../../../server/protocol/status.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";

@@ -5,7 +5,7 @@ import { KvraftError } from "../../../runtime/index.js";
 import { isFlag, sourcesOf } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { startNode } from "../../../server/index.js";
-import { NodeMetrics } from "../../../server/monitoring/metrics.js";
+import { NodeMetrics } from "../../../server/node/monitoring/metrics.js";
 import { addCommands } from "../../../tools/cli/index.js";
 import { Exit, EXIT_OF, processOutside, run } from "../../../tools/cli/outside.js";
 import { transportLimits } from "../../../transport/index.js";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { shell, shellWord } from "../../../runtime/index.js";
 import type { NodeStatus } from "../../../server/index.js";
-import { startCommandOf } from "../../../server/membership/start-command.js";
+import { startCommandOf } from "../../../server/node/membership/start-command.js";
 import { forThisCluster } from "../../../tools/cli/options.js";
 import { needs } from "../../harness/platform.js";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import type { GroupStatus, NodeStatus } from "../../../server/index.js";
-import { loadBetween, transferCommand, viewOf } from "../../../server/monitoring/rates.js";
+import { loadBetween, transferCommand, viewOf } from "../../../server/health/rates.js";
 import { LATENCY_STEPS_MS } from "../../../server/protocol/latency.js";
 import type { Sample } from "../../../server/protocol/status.js";
 import { plots, wrapped } from "../../../tools/cli/cluster/live-status.js";

@@ -5,8 +5,8 @@ import { join } from "node:path";
 
 import { counted, visibleLines } from "../../../runtime/index.js";
 import type { EtcdContents } from "../../../server/backup/etcd-contents.js";
-import type { BackupInspection } from "../../../server/backup/inspect.js";
-import { HintedBytes } from "../../../server/backup/source.js";
+import type { BackupInspection } from "../../../server/offline/inspect-backup.js";
+import { HintedBytes } from "../../../server/offline/source.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import type { ProgressBar } from "../progress.js";

@@ -5,7 +5,7 @@ import { dirname } from "node:path";
 
 import { counted, InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
-import type { BackupInspection, InspectedGroup } from "../../../server/backup/inspect.js";
+import type { BackupInspection, InspectedGroup } from "../../../server/offline/inspect-backup.js";
 import { diagnosisOf, nodeDisk } from "../../../storage/index.js";
 import type { Outside } from "../outside.js";
 import { PRIVATE_FILE } from "../private-files.js";

@@ -4,10 +4,10 @@ import { dirname, join } from "node:path";
 import type { Command } from "commander";
 
 import { ignoreExpected, visible } from "../../../runtime/index.js";
-import { inspectBackup } from "../../../server/backup/inspect.js";
+import { inspectBackup } from "../../../server/offline/inspect-backup.js";
 import { ConfigError } from "../../../server/config/error.js";
-import { inspect } from "../../../server/group/inspect.js";
-import { read } from "../../../server/identity/identity-file.js";
+import { inspect } from "../../../server/offline/inspect-group.js";
+import { read } from "../../../server/node/identity/identity-file.js";
 import { formatInspection, nodeDisk } from "../../../storage/index.js";
 import { addCommand } from "../command.js";
 import { Exit, type Outside } from "../outside.js";

@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { boolean, counted, integer, nonEmpty, setting, visibleLines } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
-import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
+import { restore, type RestoredCluster, type RestoreReport } from "../../../server/offline/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings, type NodeConfig } from "../../../server/config/settings.js";
 import { combine, readConfigFile } from "../../../server/config/sources.js";

@@ -6,12 +6,12 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 
 import { counted, shell, visibleLines } from "../../../runtime/index.js";
-import { wholeBackupFromDirectory } from "../../../server/backup/directory.js";
-import { restore, type RestoreReport } from "../../../server/backup/restore.js";
+import { wholeBackupFromDirectory } from "../../../server/offline/directory-backup.js";
+import { restore, type RestoreReport } from "../../../server/offline/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../../../server/config/settings.js";
-import { read } from "../../../server/identity/identity-file.js";
+import { read } from "../../../server/node/identity/identity-file.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { DEFAULT_USER } from "../../../transport/index.js";
 import { describeUsers, refuseEtcdDirectory } from "../backup/etcd-report.js";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { shell } from "../../../runtime/index.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, type EngineName } from "../../../server/config/settings.js";
-import { holdsData, read, UNFINISHED, type StoredContent } from "../../../server/identity/identity-file.js";
+import { holdsData, read, UNFINISHED, type StoredContent } from "../../../server/node/identity/identity-file.js";
 import { nodeDisk } from "../../../storage/index.js";
 
 export interface FoundNode {

@@ -7,12 +7,12 @@ import { Help } from "commander";
 
 import { visible, visibleLine } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/connect.js";
-import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
-import { count } from "../../../server/monitoring/figures.js";
-import { withoutFormerMembers } from "../../../server/monitoring/group-views.js";
-import { checkReleases } from "../../../server/monitoring/readiness.js";
-import { healthOf } from "../../../server/monitoring/health.js";
-import { loadBetween, viewOf, type Load } from "../../../server/monitoring/rates.js";
+import type { Diagnosis } from "../../../server/health/diagnosis.js";
+import { count } from "../../../server/health/figures.js";
+import { withoutFormerMembers } from "../../../server/health/group-views.js";
+import { checkReleases } from "../../../server/health/readiness.js";
+import { healthOf } from "../../../server/health/health.js";
+import { loadBetween, viewOf, type Load } from "../../../server/health/rates.js";
 import type { Sample } from "../../../server/protocol/status.js";
 import type { Outside } from "../outside.js";
 import { onLeave } from "../signals.js";

@@ -12,9 +12,9 @@ import {
   visibleLine,
   visibleLines,
 } from "../../../runtime/index.js";
-import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/membership/cluster-members.js";
-import type { MemberOverview } from "../../../server/monitoring/member-overview.js";
-import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
+import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/admin/cluster-members.js";
+import type { MemberOverview } from "../../../server/health/member-overview.js";
+import { memberProblemLines, verdictOf } from "../../../server/health/verdict.js";
 import { readFlags, type Texts } from "../command.js";
 import { addActions, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";

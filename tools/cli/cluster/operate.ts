@@ -9,9 +9,9 @@ import {
   boolean,
   visibleLine,
 } from "../../../runtime/index.js";
-import { isWell } from "../../../server/monitoring/diagnosis.js";
-import { healthOf } from "../../../server/monitoring/health.js";
-import { checkReadiness } from "../../../server/monitoring/readiness.js";
+import { isWell } from "../../../server/health/diagnosis.js";
+import { healthOf } from "../../../server/health/health.js";
+import { checkReadiness } from "../../../server/health/readiness.js";
 import { readFlags, type Texts } from "../command.js";
 import { addActions, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";

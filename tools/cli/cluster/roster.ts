@@ -8,8 +8,8 @@ import * as retrying from "../../../runtime/retrying-fs.js";
 import { nodeOf } from "../../../server/config/address-text.js";
 import { ConfigError } from "../../../server/config/error.js";
 import type { EngineName, NodeAddress } from "../../../server/config/settings.js";
-import { FILE as IDENTITY_FILE } from "../../../server/identity/identity-file.js";
-import { committedViews, desiredOf } from "../../../server/monitoring/group-views.js";
+import { FILE as IDENTITY_FILE } from "../../../server/node/identity/identity-file.js";
+import { committedViews, desiredOf } from "../../../server/health/group-views.js";
 import type { Sample } from "../../../server/protocol/status.js";
 
 export const ROSTER_FILE = "members.json";

@@ -3,12 +3,12 @@
 
 import type { Clock } from "../../../runtime/index.js";
 import { visibleLine } from "../../../runtime/index.js";
-import { diagnose, type Diagnosis } from "../../../server/monitoring/diagnosis.js";
-import type { Finding } from "../../../server/monitoring/findings.js";
-import { GroupClients } from "../../../server/monitoring/group-clients.js";
-import type { Health } from "../../../server/monitoring/health.js";
-import { checkReadiness } from "../../../server/monitoring/readiness.js";
-import { SHARD_GROUP_COLUMNS } from "../../../server/monitoring/figures.js";
+import { diagnose, type Diagnosis } from "../../../server/health/diagnosis.js";
+import type { Finding } from "../../../server/health/findings.js";
+import { GroupClients } from "../../../server/health/group-clients.js";
+import type { Health } from "../../../server/health/health.js";
+import { checkReadiness } from "../../../server/health/readiness.js";
+import { SHARD_GROUP_COLUMNS } from "../../../server/health/figures.js";
 import type { Sample } from "../../../server/protocol/status.js";
 import type { ClientContext, Completer } from "../options.js";
 import { table } from "../table.js";

@@ -1,7 +1,7 @@
 // The table of nodes in `kvraft status`.
 
 import { USERS_GROUP } from "../../../server/config/settings.js";
-import { bytes, count, percent } from "../../../server/monitoring/figures.js";
+import { bytes, count, percent } from "../../../server/health/figures.js";
 import { fullness, type GroupStatus, type NodeStatus, type Sample } from "../../../server/protocol/status.js";
 import { table } from "../table.js";
 

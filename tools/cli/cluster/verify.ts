@@ -4,7 +4,7 @@
 import type { Command } from "commander";
 
 import { KvraftError, visibleLine } from "../../../runtime/index.js";
-import type { ReplicaVerification, Verification } from "../../../server/client/verification.js";
+import type { ReplicaVerification, Verification } from "../../../server/admin/verification.js";
 import type { KvClient } from "../../../server/connect.js";
 import { addActions, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";

@@ -2,7 +2,7 @@
 
 import { stat } from "node:fs/promises";
 
-import { count } from "../../../server/monitoring/figures.js";
+import { count } from "../../../server/health/figures.js";
 import { fileBytes, nameOfInput } from "../input.js";
 import type { Outside } from "../outside.js";
 import { withProgress } from "../survey/reading.js";

@@ -3,7 +3,7 @@
 
 import { InvalidArgumentError } from "../../../runtime/index.js";
 import { MAX_NESTING, TOO_DEEP } from "../../../runtime/input/json.js";
-import { count } from "../../../server/monitoring/figures.js";
+import { count } from "../../../server/health/figures.js";
 import { endOfString } from "../input.js";
 
 export type Fields = Readonly<Record<string, unknown>>;

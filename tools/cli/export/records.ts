@@ -4,7 +4,7 @@ import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
 import { tooLarge } from "../../../runtime/input/files.js";
 import { decoderFor, type Decode } from "../../../runtime/input/text.js";
 import { MAGIC } from "../../../server/backup/format.js";
-import { isEtcdFile } from "../../../server/backup/source.js";
+import { isEtcdFile } from "../../../server/offline/source.js";
 import { RecordParser, type KeyRecord } from "./format.js";
 
 export interface NumberedRecord extends KeyRecord {

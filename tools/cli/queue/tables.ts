@@ -2,7 +2,7 @@
 
 import type { Counts, QueueStatus, TaskInfo, WorkerInfo } from "../../../queue/index.js";
 import { visibleLine } from "../../../runtime/index.js";
-import { count } from "../../../server/monitoring/figures.js";
+import { count } from "../../../server/health/figures.js";
 import { durationCell, nameCell } from "../survey/cells.js";
 import { table } from "../table.js";
 

@@ -11,9 +11,9 @@ import {
   setting,
   visibleLine,
 } from "../../../runtime/index.js";
-import { count } from "../../../server/monitoring/figures.js";
+import { count } from "../../../server/health/figures.js";
 import { MAX_FLOOR } from "../../../server/backup/floor.js";
-import type { AbandonReport, LostShard, ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
+import type { AbandonReport, LostShard, ShardPlan, ShardProgress } from "../../../server/admin/shards/plan.js";
 import { describeShards, describeTime, MAY_LACK_WRITES } from "../backup/files.js";
 import { fileBytes } from "../input.js";
 import { readFlags, warn, type Texts } from "../command.js";

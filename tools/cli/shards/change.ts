@@ -2,9 +2,9 @@
 // cluster moves the shards by itself, so these commands only request the change and show its progress.
 
 import { boolean, counted, KvraftError, nonEmpty, setting } from "../../../runtime/index.js";
-import { count } from "../../../server/monitoring/figures.js";
-import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
-import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
+import { count } from "../../../server/health/figures.js";
+import type { ShardChangeOptions } from "../../../server/admin/shards/cluster-shards.js";
+import type { ShardPlan, ShardProgress } from "../../../server/admin/shards/plan.js";
 import { groupsOf, lostGroupAdvice, LEAVE_GRACE_MS } from "../../../shards/internal.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";

@@ -15,7 +15,7 @@ import {
   setting,
   visibleJson,
 } from "../../../runtime/index.js";
-import { MAP_IS_LOST } from "../../../server/shards/lost-group.js";
+import { MAP_IS_LOST } from "../../../server/admin/shards/lost-group.js";
 import { DEFAULT_SHARDS, MAX_SHARDS } from "../../../shards/internal.js";
 import { readFlags, type Texts } from "../command.js";
 import { addActions, type ClientContext, type CommandResult } from "../options.js";

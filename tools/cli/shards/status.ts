@@ -2,8 +2,8 @@
 // attention.
 
 import { counted, KvraftError, visibleLines } from "../../../runtime/index.js";
-import { count } from "../../../server/monitoring/figures.js";
-import type { ShardsStatus } from "../../../server/shards/store-status.js";
+import { count } from "../../../server/health/figures.js";
+import type { ShardsStatus } from "../../../server/admin/shards/store-status.js";
 import { folderOf, shardOf } from "../../../shards/internal.js";
 import { reportAs, type ClientContext, type CommandResult } from "../options.js";
 import { bytes, table } from "../table.js";

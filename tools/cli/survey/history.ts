@@ -2,9 +2,9 @@
 // memory but belongs to no current key.
 
 import { KvraftError, type Clock } from "../../../runtime/index.js";
-import { bytes } from "../../../server/monitoring/figures.js";
-import { historyBytesOf, historyFindings, type Finding } from "../../../server/monitoring/findings.js";
-import { healthOf } from "../../../server/monitoring/health.js";
+import { bytes } from "../../../server/health/figures.js";
+import { historyBytesOf, historyFindings, type Finding } from "../../../server/health/findings.js";
+import { healthOf } from "../../../server/health/health.js";
 import { Diagnoser, linesOf } from "../cluster/status-report.js";
 import { isOfDirectory, type StoreContext } from "../store-options.js";
 

@@ -5,7 +5,7 @@ import type { Command } from "commander";
 import type { Int64 } from "../../../kvraft/internal.js";
 import type { SharedLeaseRow } from "../../../kvraft/survey.js";
 import { integer, InvalidArgumentError, setting, visibleJson } from "../../../runtime/index.js";
-import { count } from "../../../server/monitoring/figures.js";
+import { count } from "../../../server/health/figures.js";
 import { readFlags, type Texts } from "../command.js";
 import type { CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";

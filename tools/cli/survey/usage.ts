@@ -4,7 +4,7 @@
 import type { Command } from "commander";
 
 import { integer, realRuntime, setting, visibleJson } from "../../../runtime/index.js";
-import { bytes, count, percent } from "../../../server/monitoring/figures.js";
+import { bytes, count, percent } from "../../../server/health/figures.js";
 import { readFlags, type Texts } from "../command.js";
 import { reportAs, type CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";

@@ -3,7 +3,7 @@
 import { describe, expect, test, vi } from "vitest";
 
 import type { KvClient } from "../../../../server/index.js";
-import { Access } from "../../../../server/users/access.js";
+import { Access } from "../../../../server/node/users/access.js";
 import { ShardController } from "../../../../shards/controller.js";
 import { Groups } from "../../../../shards/mover/groups.js";
 import { InstallAt, ShardKind } from "../../../../shards/protocol.js";
@@ -13,7 +13,17 @@ import type { RestorableNodes } from "../../../harness/sim/sharded-backups.js";
 import { failure, folderIn } from "../../../harness/sim/sharded-nodes.js";
 import { recordMovesAsFreezeFirst } from "../../../shards/moves.js";
 import { limit, putUntilRefused } from "../filling.js";
-import { ABANDON, EAST, fill, keyIn, lossStory, operatorOf, stateOf, valuesOf, WEST } from "../identity/loss-story.js";
+import {
+  ABANDON,
+  EAST,
+  fill,
+  keyIn,
+  lossStory,
+  operatorOf,
+  stateOf,
+  valuesOf,
+  WEST,
+} from "../node/identity/loss-story.js";
 
 test(
   "a lost group's shards begin empty above all its tokens, and backups, join and leave work again",

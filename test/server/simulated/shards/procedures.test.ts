@@ -3,7 +3,7 @@
 import { describe, expect, test, vi } from "vitest";
 
 import type { KvClient, ShardLeaveOptions } from "../../../../server/index.js";
-import { read, write, type Content } from "../../../../server/identity/identity-file.js";
+import { read, write, type Content } from "../../../../server/node/identity/identity-file.js";
 import { newClusterIdentity } from "../../../../server/protocol/instance.js";
 import { Intents, ShardController } from "../../../../shards/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
@@ -11,8 +11,8 @@ import { silentLogger } from "../../../../transport/index.js";
 import { collect } from "../../../harness/backups.js";
 import { Pool } from "../../../harness/sim/pool.js";
 import { failure } from "../../../harness/sim/sharded-nodes.js";
-import { ABANDON, EAST, keyIn, lossStory, operatorOf, valuesOf, WEST } from "../identity/loss-story.js";
-import { story, untilRemoved } from "../membership/join-story.js";
+import { ABANDON, EAST, keyIn, lossStory, operatorOf, valuesOf, WEST } from "../node/identity/loss-story.js";
+import { story, untilRemoved } from "../node/joining/join-story.js";
 import { keptOf, REPAIR } from "../repairs.js";
 
 describe("an interrupted abandon", () => {

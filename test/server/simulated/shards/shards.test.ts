@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { read, write } from "../../../../server/identity/identity-file.js";
+import { read, write } from "../../../../server/node/identity/identity-file.js";
 import type { ShardProgress } from "../../../../server/index.js";
 import { ALL_SHARDS, failure, folderAt, folderIn, shardedStory, SHARDS } from "../../../harness/sim/sharded-nodes.js";
 

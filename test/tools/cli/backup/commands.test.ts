@@ -6,7 +6,7 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { wholeBackupFromDirectory } from "../../../../server/backup/directory.js";
+import { wholeBackupFromDirectory } from "../../../../server/offline/directory-backup.js";
 import { readBackup } from "../../../../server/backup/format.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import {
