@@ -6,20 +6,20 @@ import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "./group/group.js";
-import { addedAt, takesPart, type MemberState } from "./joining/member-state.js";
+import { takesPart } from "./joining/member-state.js";
 import { loopbackWarning } from "./peers/loopback-name.js";
 import { hasItsPlace } from "../protocol/standing.js";
-import type { GroupStatus, NodeStatus, Sample } from "../protocol/status.js";
+import type { GroupStatus, MemberStateName, NodeStatus, Sample } from "../protocol/status.js";
 import { keptFilesStatus } from "./space/kept-files.js";
 import type { NodeParts } from "./parts.js";
 
 /**
- * Updates the node's membership state (joining/member-state.ts), and returns it. A node that was added to a running
- * cluster is "catching-up" until every group has given it its intended role, and then a "member".
+ * Returns the name of the node's membership state (joining/member-state.ts). A node that was added to a running cluster
+ * is "catching-up" until every group has given it its intended role, and then a "member".
  */
-function refreshMemberState({ id, identity, groups, system }: NodeParts): MemberState {
-  const wasNeverAdded = addedAt(identity.state) === null;
-  if (wasNeverAdded) return identity.state;
+function memberStateOf({ id, identity, groups, system }: NodeParts): MemberStateName {
+  const { name } = identity.state;
+  if (name !== "added") return name;
 
   // In Raft, a promotion takes effect once it is in the log, but in Paxos only once it is committed. `raft` may be
   // either engine, so the latest member list counts only if the engine already treats this node as a voter.
@@ -29,8 +29,7 @@ function refreshMemberState({ id, identity, groups, system }: NodeParts): Member
     return isVoter ? latest : committed;
   });
   const hasIntendedRole = hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
-  identity.observe({ type: hasIntendedRole ? "placed" : "unplaced" });
-  return identity.state;
+  return hasIntendedRole ? "member" : "catching-up";
 }
 
 /**
@@ -43,7 +42,6 @@ export function isSystemDormant({ groups }: Pick<NodeParts, "groups">): boolean 
   return versions.every(({ cluster }) => cluster === FIRST_CLUSTER_VERSION) && versions.some(({ rules }) => rules > 0);
 }
 
-/** Returns the node's status. As a side effect, it brings the membership state up to date. */
 export function nodeStatus(parts: NodeParts): NodeStatus {
   const newest = newestClusterVersion(parts.runtime);
   const { clusterId, enableDataPersistence, maxClusterVersion = newest } = parts.config;
@@ -64,7 +62,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
   const hiddenSystem = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
   const isOmitted = hiddenSystem?.failure === null && isSystemDormant(parts);
 
-  const state = refreshMemberState(parts);
+  const memberState = memberStateOf(parts);
   // A new member's promotion may wait until a shard map lists its address.
   const changeWaitsFor = parts.system.announcements.obstacle();
   const keptFiles = keptFilesStatus(parts.files.space.keeper.keptFiles);
@@ -111,19 +109,19 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
 
     // The node's part in the cluster.
     engine: parts.config.engine,
-    memberState: state.name,
+    memberState,
     // Whether this node would found a new cluster by itself if its disk were empty.
     foundsAlone: parts.config.nodes.length === 1 && parts.options.isManaged !== true,
     // An operator who has replaced a disk waits for this field before stopping the next node. So it stays false until
     // the node has been promoted.
-    isAdmitted: takesPart(state) && state.name !== "catching-up",
+    isAdmitted: takesPart(parts.identity.state) && memberState !== "catching-up",
     ...(awaitedFounders.length > 0 && { awaitedFounders }),
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
     ...(hiddenSystem && !isOmitted && { system: statusOf(hiddenSystem) }),
     desired: parts.system.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
-    isRemoved: state.name === "removed",
+    isRemoved: memberState === "removed",
     ...(split.length > 0 && { split }),
 
     // The connections.

@@ -7,7 +7,7 @@
 // - A generation counts the changes of the cluster's members.
 //
 // For example, a node of a new cluster goes from `founding` to `founder`. A node that is added later goes from
-// `waiting` through `catching-up` to `member`.
+// `waiting` to `added`.
 
 type Phase =
   /**
@@ -24,8 +24,8 @@ type Phase =
   | { readonly name: "replacing" }
   /** The peer `by` has refused this node: it knows another incarnation (`data-lost`), or no such id (`outsider`). */
   | { readonly name: "data-lost" | "outsider"; readonly by: number }
-  /** The node was added in generation `addedAt`, and is `catching-up` until it has its role in every group. */
-  | { readonly name: "catching-up" | "member"; readonly addedAt: number }
+  /** The node was added in generation `addedAt`. Its status shows that as `catching-up` or `member` (../status.ts). */
+  | { readonly name: "added"; readonly addedAt: number }
   /**
    * The node has served, but the cluster has `removed` it, or knows another incarnation (`displaced`). `addedAt` is
    * null for a founder.
@@ -48,12 +48,11 @@ export type MemberState = Phase & {
  * - `contradicted`: the peer `by` knows another incarnation of it.
  * - `listed`: a member list names its incarnation.
  * - `unlisted`: the cluster of the peer `by` has no node with its id.
- * - `placed`, `unplaced`: it has, or lacks, its intended role in every group.
  * - `dropped`: the cluster has removed it.
  * - `sealed`: it has promised to begin no further group with the founders; see `firstGroups`.
  */
 export type MemberEvent =
-  | { readonly type: "confirmed" | "placed" | "unplaced" | "dropped" }
+  | { readonly type: "confirmed" | "dropped" }
   | { readonly type: "listed"; readonly generation: number }
   | { readonly type: "contradicted" | "unlisted"; readonly by: number }
   | { readonly type: "sealed"; readonly groups: readonly string[] };
@@ -91,7 +90,7 @@ export function firstState(stored: StoredState, settings: StartSettings): Member
 
 function firstPhase(stored: StoredState, { join, replaceLostData, isSoleFounder }: StartSettings): Phase {
   const { admitted, blank = false, witness, outsider = false, joinedAt } = stored;
-  if (admitted) return joinedAt === undefined ? { name: "founder" } : { name: "catching-up", addedAt: joinedAt };
+  if (admitted) return joinedAt === undefined ? { name: "founder" } : { name: "added", addedAt: joinedAt };
 
   // The node is not admitted. In three cases there are no other founders that could admit it, so it has to be added: it
   // was added before, it is the only founder, or it is new and was told to join an existing cluster.
@@ -122,28 +121,18 @@ function nextPhase(state: MemberState, event: MemberEvent): Phase | null {
     case "replacing":
     case "rejoining":
     case "waiting":
-      if (event.type === "listed") return { name: "catching-up", addedAt: event.generation };
+      if (event.type === "listed") return { name: "added", addedAt: event.generation };
       return event.type === "confirmed" && state.name === "replacing" ? { name: "founder" } : null;
-    case "catching-up":
-      return event.type === "placed" ? { name: "member", addedAt: state.addedAt } : phaseAfterExpulsion(state, event);
-    case "member":
-      return event.type === "unplaced"
-        ? { name: "catching-up", addedAt: state.addedAt }
-        : phaseAfterExpulsion(state, event);
+    case "added":
     case "founder":
-      return phaseAfterExpulsion(state, event);
+      if (event.type === "dropped") return { name: "removed", addedAt: addedAt(state) };
+      return event.type === "contradicted" ? { name: "displaced", addedAt: addedAt(state) } : null;
     case "data-lost":
     case "outsider":
     case "removed":
     case "displaced":
       return null;
   }
-}
-
-/** Returns the phase after an event that ends the node's membership, or null for any other event. */
-function phaseAfterExpulsion(state: MemberState, { type }: MemberEvent): Phase | null {
-  if (type === "dropped") return { name: "removed", addedAt: addedAt(state) };
-  return type === "contradicted" ? { name: "displaced", addedAt: addedAt(state) } : null;
 }
 
 /**
@@ -168,7 +157,7 @@ export function withState<S extends StoredState>(stored: S, state: MemberState):
  * hand over a group.
  */
 export function takesPart(state: MemberState): boolean {
-  // The states with `addedAt` are `catching-up`, `member`, `removed` and `displaced`.
+  // The states with `addedAt` are `added`, `removed` and `displaced`.
   return state.name === "founder" || "addedAt" in state;
 }
 

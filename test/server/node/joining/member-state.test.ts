@@ -6,7 +6,6 @@ import { expect, test } from "vitest";
 
 import { firstState, nextState, takesPart, withState } from "../../../../server/node/joining/member-state.js";
 import type { MemberEvent, MemberState, StoredState } from "../../../../server/node/joining/member-state.js";
-import type { MemberStateName } from "../../../../server/protocol/status.js";
 import { literalsOfType } from "../../../harness/documents.js";
 
 const README = readFileSync(new URL("../../../../server/node/joining/README.md", import.meta.url), "utf8");
@@ -20,7 +19,7 @@ function tableOf(heading: string): string[][] {
 }
 
 const firstGroups = null;
-const STATES: { [N in MemberStateName]: MemberState & { name: N } } = {
+const STATES: { [N in MemberState["name"]]: MemberState & { name: N } } = {
   founding: { name: "founding", firstGroups },
   waiting: { name: "waiting", firstGroups },
   replacing: { name: "replacing", firstGroups },
@@ -28,8 +27,7 @@ const STATES: { [N in MemberStateName]: MemberState & { name: N } } = {
   "data-lost": { name: "data-lost", by: 2, firstGroups },
   outsider: { name: "outsider", by: 2, firstGroups },
   founder: { name: "founder", firstGroups },
-  "catching-up": { name: "catching-up", addedAt: 3, firstGroups },
-  member: { name: "member", addedAt: 3, firstGroups },
+  added: { name: "added", addedAt: 3, firstGroups },
   removed: { name: "removed", addedAt: 3, firstGroups },
   displaced: { name: "displaced", addedAt: null, firstGroups },
 };
@@ -39,15 +37,14 @@ const EVENTS: { [T in MemberEvent["type"]]: MemberEvent & { type: T } } = {
   unlisted: { type: "unlisted", by: 2 },
   contradicted: { type: "contradicted", by: 2 },
   sealed: { type: "sealed", groups: ["kv"] },
-  placed: { type: "placed" },
-  unplaced: { type: "unplaced" },
   dropped: { type: "dropped" },
 };
 const PAIRS = Object.values(STATES).flatMap((state) => Object.values(EVENTS).map((event) => ({ state, event })));
 const PLAIN = { join: false, replaceLostData: false, isSoleFounder: false };
 
 test("these tests cover every state and event", () => {
-  expect(Object.keys(STATES).sort()).toEqual(literalsOfType("server/protocol/status.ts", "MemberStateName"));
+  const shown = Object.keys(STATES).flatMap((name) => (name === "added" ? ["catching-up", "member"] : name));
+  expect(shown.sort()).toEqual(literalsOfType("server/protocol/status.ts", "MemberStateName"));
   expect(Object.keys(EVENTS).sort()).toEqual(literalsOfType("server/node/joining/member-state.ts", "MemberEvent"));
 });
 
