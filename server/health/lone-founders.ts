@@ -2,7 +2,7 @@
 //
 // A node whose `nodes` lists only itself begins a cluster whenever its disk is empty, because it has no peer to ask.
 // Once its cluster has grown, a lost disk would thus give new clients a second, empty cluster. The node cannot detect
-// that in time, so a cluster does not grow around such a node (../node/membership/member-change.ts). If its settings
+// that in time, so a cluster does not grow around such a node (../node/membership/plan-change.ts). If its settings
 // are cut back later, the operator is warned. The dashboard shares this module, so it must not use Node.js APIs.
 
 import type { Member } from "../../consensus/index.js";

@@ -48,7 +48,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     super();
     this.id = config.myid;
     this.#parts = new Assembly(this, config, options);
-    const memberOperations = this.#parts.system.access();
+    const memberOperations = this.#parts.membership.access();
     this.members = new ClusterMembers(memberOperations);
   }
 
@@ -160,7 +160,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal */
   changeMembers(request: MemberRequest): Promise<MemberReply> {
-    return this.#parts.system.change(request);
+    return this.#parts.membership.change(request);
   }
 
   /** @internal */

@@ -24,6 +24,7 @@ import type { EtcdStatus } from "../protocol/status.js";
 import type { Access } from "./users/access.js";
 import type { NodeCredentials } from "./users/node-credentials.js";
 import type { Rotation } from "./users/rotation.js";
+import type { SystemState } from "../system-group/system-state.js";
 import type { UserStore } from "../system-group/users.js";
 import type { EventRelay } from "./events.js";
 import type { NodeFiles } from "./files/node-files.js";
@@ -54,8 +55,9 @@ export interface NodeParts {
   readonly groups: ReadonlyMap<string, Group>;
   /** The groups that programs see. They include the system group only if the cluster has users. */
   readonly listed: ReadonlyMap<string, Group>;
-  readonly system: {
-    committedIdentity(): string | null;
+  /** The state machine of the system group. */
+  readonly systemState: SystemState;
+  readonly membership: {
     desired(): DesiredMembers | null;
     isChanging(group: Group): boolean;
     readonly announcements: { obstacle(): string | undefined };

@@ -17,7 +17,7 @@ import { PREFERENCE_SERVICE } from "./group/leader-preference.js";
 import type { GroupOptions } from "./group/options.js";
 import type { AdmissionFilter } from "./joining/admission.js";
 import { needsListing } from "./joining/member-state.js";
-import type { System } from "./membership/system.js";
+import type { Membership } from "./membership/membership.js";
 import type { NodeParts } from "./parts.js";
 import { isSystemDormant } from "./status.js";
 import { describeFounding } from "../protocol/founding.js";
@@ -26,7 +26,7 @@ import { describeFounding } from "../protocol/founding.js";
 const NO_SNAPSHOTS = -1;
 
 interface GroupParts extends NodeParts {
-  readonly system: System;
+  readonly membership: Membership;
   readonly stateMachines: Readonly<Record<string, AnyStateMachine>>;
   readonly clusterView: ClusterView;
 }
@@ -107,7 +107,7 @@ function peerOptionsOf(node: GroupParts, group: string, admission: AdmissionFilt
 
   // A group that is added after the members have changed must not begin with the founders, or two disjoint majorities
   // could each start a log. The node is then "fenced" from doing so (membership/group-starts.ts).
-  const isFenced = (): boolean => node.system.starts.isFenced(group);
+  const isFenced = (): boolean => node.membership.starts.isFenced(group);
 
   // A joining node does not campaign until a leader has added its incarnation to the members. A node may learn only
   // later that it is joining, as when it replaces its lost data. So the engine asks again before each campaign.

@@ -17,7 +17,7 @@ import type { NodeParts } from "./parts.js";
  * Returns the name of the node's membership state (joining/member-state.ts). A node that was added to a running cluster
  * is "catching-up" until every group has given it its intended role, and then a "member".
  */
-function memberStateOf({ id, identity, groups, system }: NodeParts): MemberStateName {
+function memberStateOf({ id, identity, groups, membership }: NodeParts): MemberStateName {
   const { name } = identity.state;
   if (name !== "added") return name;
 
@@ -28,7 +28,7 @@ function memberStateOf({ id, identity, groups, system }: NodeParts): MemberState
     const isVoter = raft.status().members.includes(id);
     return isVoter ? latest : committed;
   });
-  const hasIntendedRole = hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
+  const hasIntendedRole = hasItsPlace({ id, incarnation: identity.incarnation }, lists, membership.desired());
   return hasIntendedRole ? "member" : "catching-up";
 }
 
@@ -52,7 +52,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
   const queued = [...peers, ...connections].reduce((sum, { queuedBytes }) => sum + queuedBytes, 0);
   const statusOf = (group: Group): GroupStatus => ({
     ...group.status(),
-    isChangingMembers: parts.system.isChanging(group),
+    isChangingMembers: parts.membership.isChanging(group),
   });
   const clusterVersion = Math.min(...Array.from(parts.listed.values(), ({ service }) => service.versions.cluster));
 
@@ -64,7 +64,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
 
   const memberState = memberStateOf(parts);
   // A new member's promotion may wait until a shard map lists its address.
-  const changeWaitsFor = parts.system.announcements.obstacle();
+  const changeWaitsFor = parts.membership.announcements.obstacle();
   const keptFiles = keptFilesStatus(parts.files.space.keeper.keptFiles);
   const loopback = loopbackWarning(parts);
   const expiryWarnings = parts.credentials.expiryWarnings();
@@ -119,7 +119,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
     ...(hiddenSystem && !isOmitted && { system: statusOf(hiddenSystem) }),
-    desired: parts.system.desired(),
+    desired: parts.membership.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: memberState === "removed",
     ...(split.length > 0 && { split }),

@@ -8,7 +8,9 @@ import { PREFERENCE_CHECK_MS } from "./group/leader-preference.js";
 import { GROUP_START_CHECK_MS } from "./membership/group-starts.js";
 import type { Joining } from "./joining/joining.js";
 import { MEMORY_POLL_MS, type MemoryReports } from "./memory/memory-reports.js";
-import type { System } from "./membership/system.js";
+import type { Membership } from "./membership/membership.js";
+import { nameCluster } from "./membership/naming.js";
+import { logRestoredMembers } from "./membership/restored-members.js";
 import { SLOWNESS_CHECK_MS } from "./monitoring/slowness-watch.js";
 import { logLoopbackWarning } from "./peers/loopback-name.js";
 import { SHRINK_CHECK_MS } from "./space/snapshot-planner.js";
@@ -58,7 +60,7 @@ export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger"
 }
 
 interface TaskParts extends NodeParts {
-  readonly system: System;
+  readonly membership: Membership;
   readonly rotation: Rotation;
   readonly goneFiles: GoneFiles;
   onFatal(cause: unknown): void;
@@ -80,7 +82,7 @@ interface TaskInputs {
  */
 export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | null | undefined)[] {
   const { hasPort, joining, memoryReports, userTable } = inputs;
-  const { config, etcd, files, runtime, system, users } = node;
+  const { config, etcd, files, membership, runtime, users } = node;
   const { isPersistent } = node.identity;
   const tls = config.tls ?? config.etcdTls;
   const onFatal = (error: unknown): void => node.onFatal(error);
@@ -104,9 +106,9 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
     ]),
     etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
     // A group that is new in the settings waits until the system group has recorded its first members.
-    hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
+    hasPort && { name: "beginning a group", run: () => membership.starts.check(), everyMs: GROUP_START_CHECK_MS },
     memoryReports && { name: "learning the members' memory", run: () => memoryReports.poll(), everyMs: MEMORY_POLL_MS },
-    { name: "changing the members", run: (signal) => system.start(signal), onFatal },
+    { name: "changing the members", run: (signal) => membership.start(signal), onFatal },
     // This keeps users able to connect after the nodes' secret has changed (users/rotation.ts).
     hasPort && { name: "storing the previous secret's keys", run: () => node.rotation.start() },
     tls && { name: "checking the certificates", run: () => node.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
@@ -128,8 +130,8 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
     })),
     // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
     hasPort && { name: "joining the cluster", run: (signal) => joining.join(signal), onFatal },
-    hasPort && { name: "naming the cluster", run: (signal) => system.name(signal), onFatal },
+    hasPort && { name: "naming the cluster", run: (signal) => nameCluster(node, signal), onFatal },
     // A cluster that is restored from a backup commits its nodes' addresses to the system group's log.
-    hasPort && { name: "logging restored members", run: (signal) => system.logRestoredMembers(signal), onFatal },
+    hasPort && { name: "logging restored members", run: (signal) => logRestoredMembers(node, signal), onFatal },
   ];
 }

@@ -1,5 +1,5 @@
 // Delays the steps of a change of members until clients, and the shard map of a sharded store, know the new addresses.
-// A group's leader asks here (through system.ts) before it promotes a learner or removes a voter.
+// A group's leader asks here (through membership.ts) before it promotes a learner or removes a voter.
 //
 // A learner gets its vote only once the shard map and the connected clients know its address. Voters are removed only
 // after their successors vote. Everyone therefore knows a remaining voter, and a removed machine may be switched off at

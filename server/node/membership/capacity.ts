@@ -1,4 +1,4 @@
-// Checks, for member-change.ts, whether a node that waits to be added (the joiner) can hold the cluster's state. A node
+// Checks, for plan-change.ts, whether a node that waits to be added (the joiner) can hold the cluster's state. A node
 // that cannot would run out of memory or disk while it copies the state, again after each restart, and the change would
 // never finish.
 //

@@ -1,5 +1,5 @@
 // Builds the command that starts a new node for this cluster. The errors of a refused change of members quote it
-// (member-change.ts).
+// (plan-change.ts).
 
 import { shell } from "../../../runtime/index.js";
 import { addressText } from "../../config/address-text.js";

@@ -10,7 +10,7 @@ import { NotLeaderError } from "../../../raft/internal.js";
 import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
 import { checkGroup } from "../../../shards/internal.js";
 import { clip, quote } from "../../../transport/index.js";
-import { describeRequest, isMemberRequest } from "../membership/member-change.js";
+import { describeRequest, isMemberRequest } from "../membership/plan-change.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "../../protocol/admin.js";
 import type { MemberRequest } from "../../protocol/member-request.js";
 import type { NodeStatus } from "../../protocol/status.js";

@@ -152,10 +152,10 @@ export async function loadEtcdPort(
  * with which it began. It is "" for a cluster that began under an earlier release, whose nodes must agree in a rolling
  * upgrade. Returns null while the identity is still to come.
  */
-function distinctionOf({ identity, system }: NodeParts): string | null {
+function distinctionOf({ identity, systemState }: NodeParts): string | null {
   if (identity.instanceId !== null) return identity.instanceId;
   // The system group has the identity before node.json does.
-  const clusterIdentity = identity.clusterIdentity ?? system.committedIdentity();
+  const clusterIdentity = identity.clusterIdentity ?? systemState.clusterIdentity;
   if (clusterIdentity !== null) return isFoundingIdentity(clusterIdentity) ? clusterIdentity : "";
   return identity.isPersistent ? null : "";
 }

@@ -33,7 +33,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   servers.peer.addService(makePeerService((...introduction) => joining.meet(...introduction)));
 
   // Clients learn of new members with a long poll, and `pollObserver` tracks those clients.
-  const { service: announcements, followers: pollObserver } = parts.system.announcements;
+  const { service: announcements, followers: pollObserver } = parts.membership.announcements;
   for (const server of [servers.peer, servers.client]) server.addService(announcements);
   servers.client.addService(
     makeMembersService(parts.peers, {

@@ -71,7 +71,7 @@ export const fleetMutants: readonly Mutant[] = [
     bug: "each group promotes a new node without regard to the others",
     edits: [
       [
-        "server/node/membership/system.ts",
+        "server/node/membership/membership.ts",
         "[promotions.allows(id), this.announcements.allowsPromotion(id, address)].every(Boolean)",
         "[promotions, id, address].every(Boolean)",
       ],

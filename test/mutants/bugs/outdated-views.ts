@@ -57,7 +57,7 @@ export const outdatedViewMutants: readonly Mutant[] = [
   {
     name: "half-confirmed-founder-waits",
     bug: "a wiped founder is never replaced, because the leader takes it for the member already",
-    edits: [["server/node/membership/member-change.ts", "target.generation === 0;", "target.generation < 0;"]],
+    edits: [["server/node/membership/plan-change.ts", "target.generation === 0;", "target.generation < 0;"]],
     scripts: ["test/server/simulated/node/joining/outdated-views.test.ts"],
   },
   {

@@ -46,7 +46,7 @@ export const regressionMutants: readonly Mutant[] = [
     bug: "a leader that is being replaced takes its successor's address for its own",
     edits: [
       [
-        "server/node/membership/system.ts",
+        "server/node/membership/membership.ts",
         "const listed = members.find((member) => mayBe(",
         "const listed = members.find((member) => member.id === id || mayBe(",
       ],

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { planChange, type Probe } from "../../../../server/node/membership/member-change.js";
+import { planChange, type Probe } from "../../../../server/node/membership/plan-change.js";
 import type { Target } from "../../../../server/protocol/admin.js";
 import type { MemberRequest } from "../../../../server/protocol/member-request.js";
 import { setTarget, SystemState } from "../../../../server/system-group/system-state.js";

@@ -1,25 +1,20 @@
-// A node's duties around the system group: the internal consensus group that stores the cluster's users, members and
-// identity. Its stored name is "users", so the code calls it `USERS_GROUP`.
+// Carries out an operator's changes of the members.
 //
-// The main duty is changing the members. The system group stores the target, also called the desired members. Its
-// leader checks an operator's request (member-change.ts), and commits the new target. In every group that this node
-// leads, a reconciler then adds, promotes and removes members until they match the target. A target's generation counts
-// the changes of members.
-//
-// Two more duties arise once in a cluster's life: committing the cluster's identity, and after a restore its addresses.
+// The system group stores the target, also called the desired members. Its stored name is "users", so the code calls it
+// `USERS_GROUP`. Its leader checks an operator's request (plan-change.ts), and commits the new target. In every group
+// that this node leads, a reconciler then adds, promotes and removes members until they match the target. A target's
+// generation counts the changes of members.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../../consensus/index.js";
-import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../../runtime/index.js";
+import { getOrMake, onAbort, poll, withDeadline } from "../../../runtime/index.js";
 import { reportTo } from "../../../transport/index.js";
 import { StoppedError } from "../../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../status.js";
-import { addressText, nodeOf } from "../../config/address-text.js";
+import { addressText } from "../../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../../config/settings.js";
 import { memoryCapacityOf } from "../../config/state-limits.js";
 import type { Group } from "../group/group.js";
-import { nameCluster } from "./naming.js";
 import { NODE_SERVICE, WRITE_DEADLINE, type AdminReply, type MemberReply, type Target } from "../../protocol/admin.js";
-import { newClusterIdentity } from "../../protocol/instance.js";
 import { JOINING_SERVICE, mayBe } from "../../protocol/standing.js";
 import { UnavailableError } from "../../protocol/unavailable.js";
 import type { NodeParts } from "../parts.js";
@@ -27,10 +22,10 @@ import { MemberChangeError, type MemberRequest } from "../../protocol/member-req
 import { Announcements } from "./announcements.js";
 import type { MemberAccess } from "../../admin/cluster-members.js";
 import { GroupStarts } from "./group-starts.js";
-import { describeRequest, planChange, type NoProbe, type Probe, type Survey } from "./member-change.js";
+import { describeRequest, planChange, type NoProbe, type Probe, type Survey } from "./plan-change.js";
 import { Promotions } from "./promotions.js";
 import { credentialVariablesOf } from "./start-command.js";
-import { setIdentity, setTarget, type SystemState } from "../../system-group/system-state.js";
+import { setTarget, type SystemState } from "../../system-group/system-state.js";
 
 const READ_DEADLINE = { timeoutMs: 5000 };
 /** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */
@@ -38,8 +33,7 @@ const STARTUP_MS = 2500;
 const RETRY_MS = 100;
 const SILENT: NoProbe = { trouble: "it does not answer" };
 
-/** Performs a node's duties around the system group. */
-export class System {
+export class Membership {
   readonly starts: GroupStarts;
   readonly announcements: Announcements;
   readonly #parts: NodeParts;
@@ -121,78 +115,6 @@ export class System {
         for (const reconciler of this.#reconcilers) reconciler.wake();
       }, 0);
     };
-  }
-
-  // ---- duties that arise once ---------------------------------------------------------------------------------------
-
-  /** Returns the cluster's identity, if this node has applied its commit. */
-  committedIdentity(): string | null {
-    return this.#state.clusterIdentity;
-  }
-
-  /**
-   * Names the cluster: commits its identity, a random id, and resolves once node.json has it; see
-   * naming.ts. A cluster without persistence has nowhere to keep one.
-   */
-  async name(signal: AbortSignal): Promise<void> {
-    const { clients, groups, identity, logger, runtime } = this.#parts;
-    const group = groups.get(USERS_GROUP);
-    if (group === undefined || !identity.isPersistent) return;
-    await nameCluster({
-      identity,
-      committed: () => this.committedIdentity(),
-      mayPropose: () => group.raft.getState().isLeader,
-      propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { signal }),
-      draw: () => newClusterIdentity(runtime, identity.hasFoundedCluster),
-      clock: runtime.clock,
-      logger,
-      signal,
-    });
-  }
-
-  /**
-   * Commits the addresses of a restored cluster's nodes to the system group's log, as the first change of members.
-   * Until then they are only in node.json, where a node that joins later does not see them. Resolves once any target is
-   * stored.
-   * @throws the signal's reason
-   */
-  async logRestoredMembers(signal: AbortSignal): Promise<void> {
-    const { groups, identity, runtime } = this.#parts;
-    const group = groups.get(USERS_GROUP);
-    if (group === undefined || identity.restoredNodes.length === 0) return;
-    const attempt = async (): Promise<boolean> => {
-      if (this.desired() === null && group.raft.getState().isLeader) await this.#commitFounders(group, signal);
-      return this.desired() !== null;
-    };
-    await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(ignoreExpected));
-  }
-
-  /** Stores the first target: the founders, which are the cluster's first members, with their addresses. */
-  async #commitFounders(group: Group, signal: AbortSignal): Promise<void> {
-    const { clients, id, identity, logger, peers, transport } = this.#parts;
-    const client = clients.clientOf(group);
-    const limits = { signal };
-    if ((await client.read(() => this.desired(), limits)) !== null) return;
-    // `complete` fills in the addresses and incarnations that the founders' list lacks.
-    const founders = peers.complete(group.raft.members().committed, transport.advertised);
-
-    // Each founder has up to two addresses: the one that the restore was given, and `member.address`, at which this
-    // node calls it now. The latter may come from the old cluster's settings, or from an empty node that has called
-    // under the member's id. So it is kept only if the member's data directory answers there. Otherwise the restore's
-    // address wins.
-    const verified = async (member: Member): Promise<Member> => {
-      const restoredAddress = identity.restoredNodes.find((node) => node.id === member.id)?.address;
-      if (member.id === id || restoredAddress === undefined || restoredAddress === member.address) return member;
-      const answer = peers.isConnected(member.id) ? await peers.standingOf(nodeOf(member)) : null;
-      const isThere = typeof answer !== "string" && answer?.incarnation === member.incarnation;
-      return isThere ? member : { ...member, address: restoredAddress };
-    };
-    const members = await Promise.all(founders.members.map(verified));
-
-    await this.starts.seal({ generation: 0, members });
-    if (await client.submit(setTarget({ generation: 1, members, removed: [] }), limits)) {
-      logger.info({ members: members.map(({ address }) => address) }, "the restored cluster has logged its addresses");
-    }
   }
 
   // ---- an operator's request ----------------------------------------------------------------------------------------

@@ -1,6 +1,6 @@
 // Converts an operator's request to add, remove or replace a node into the next target, or refuses it with the reason.
 // The target is the list of desired members, which every group then moves towards. The leader of the system group calls
-// `planChange` (system.ts), which probes the nodes concerned but changes nothing.
+// `planChange` (membership.ts), which probes the nodes concerned but changes nothing.
 
 import type { DesiredMember, Member } from "../../../consensus/index.js";
 import { calledIdentityIn, quote } from "../../../transport/index.js";
