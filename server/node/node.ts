@@ -213,20 +213,20 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal How far an embedded store has loaded its data, or null if it is not loading. */
   get loading(): Loading | null {
-    return this.#parts.files.loading;
+    return this.#parts.space.loading;
   }
 
   /** @internal Whether the node has yet to write the snapshot that follows the replay of a long log. */
   get owesSnapshot(): boolean {
-    return this.#parts.files.owesSnapshot;
+    return this.#parts.space.owesSnapshot;
   }
 
   /** @internal Repairs damaged files, and compacts the data for a quick next start. Only `openStore` calls it. */
   async prepareToClose(limits: CallOptions): Promise<void> {
-    const { files, goneFiles, runtime } = this.#parts;
+    const { goneFiles, runtime, space } = this.#parts;
     const endMs = runtime.clock.now() + (limits.timeoutMs ?? Infinity);
     await goneFiles.repairAtClose(limits);
-    await files.prepareToClose({ ...limits, timeoutMs: Math.max(0, endMs - runtime.clock.now()) });
+    await space.prepareToClose({ ...limits, timeoutMs: Math.max(0, endMs - runtime.clock.now()) });
   }
 
   /** @internal */

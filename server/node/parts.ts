@@ -28,6 +28,7 @@ import type { SystemState } from "../system-group/system-state.js";
 import type { UserStore } from "../system-group/users.js";
 import type { EventRelay } from "./events.js";
 import type { NodeFiles } from "./files/node-files.js";
+import type { NodeSpace } from "./space/node-space.js";
 import type { NodeOptions } from "./options.js";
 import type { OwnClients } from "./own-clients.js";
 
@@ -49,6 +50,7 @@ export interface NodeParts {
   readonly startedAt: number;
   readonly slowness: SlownessWatch;
   readonly files: NodeFiles;
+  readonly space: NodeSpace;
   readonly isClosing: boolean;
   readonly identity: Identity;
   readonly peers: Peers;

@@ -17,6 +17,7 @@ import { PREFERENCE_SERVICE } from "./group/leader-preference.js";
 import type { GroupOptions } from "./group/options.js";
 import type { AdmissionFilter } from "./joining/admission.js";
 import { needsListing } from "./joining/member-state.js";
+import { scrubIdentity } from "./files/repair.js";
 import type { Membership } from "./membership/membership.js";
 import type { NodeParts } from "./parts.js";
 import { isSystemDormant } from "./status.js";
@@ -53,7 +54,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
     observer: isVisible ? node.metrics?.observerOf(group) : undefined,
     watcher: isVisible ? options.watch?.(group) : undefined,
     storage: node.files.storageOf(group),
-    space: node.files.space,
+    space: node.space.gate,
     consensus: engineOptionsOf(config, runtime, resolveLimits(options.limits).maxFrameBytes, hasPort),
     peers: peerOptionsOf(node, group, admission),
     service: {
@@ -69,7 +70,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
     integrity: {
       intervalMs: config.verifyInterval,
       // The identity file, node.json, belongs to no group. So the system group checks it when an operator verifies.
-      ...(group === USERS_GROUP && { scrubOthers: () => node.files.scrubIdentity() }),
+      ...(group === USERS_GROUP && { scrubOthers: () => scrubIdentity(node) }),
       copyFrom: (id, signal, store) => node.backups.copyOf(group, id, signal, store),
     },
     state: stateOptionsOf(node, group),
@@ -80,7 +81,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
 
   // A small store also takes snapshots before its log reaches the default size.
   const takesEarlySnapshots = hasDefaultMaxRaftState(options, group);
-  return node.files.adopt(started, takesSnapshots(node, group), takesEarlySnapshots);
+  return node.space.adopt(started, takesSnapshots(node, group), takesEarlySnapshots);
 }
 
 export function takesSnapshots({ options, config }: Pick<NodeParts, "options" | "config">, group: string): boolean {

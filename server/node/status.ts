@@ -65,7 +65,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
   const memberState = memberStateOf(parts);
   // A new member's promotion may wait until a shard map lists its address.
   const changeWaitsFor = parts.membership.announcements.obstacle();
-  const keptFiles = keptFilesStatus(parts.files.space.keeper.keptFiles);
+  const keptFiles = keptFilesStatus(parts.space.keeper.keptFiles);
   const loopback = loopbackWarning(parts);
   const expiryWarnings = parts.credentials.expiryWarnings();
   const { split } = parts.peers;
@@ -96,9 +96,9 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
-    freeDiskBytes: parts.files.freeBytes ?? null,
-    diskSpace: parts.files.space.keeper.state,
-    ...(parts.files.isOutOfInodes && { isOutOfInodes: true }),
+    freeDiskBytes: parts.space.freeBytes ?? null,
+    diskSpace: parts.space.keeper.state,
+    ...(parts.space.isOutOfInodes && { isOutOfInodes: true }),
     ...(parts.files.watch.error && { filesGone: parts.files.watch.error.message }),
     ...(parts.slowness.found.length > 0 && { slow: parts.slowness.found }),
     ...(parts.config.preferredLeaders && { preferredLeaders: parts.config.preferredLeaders }),

@@ -21,6 +21,7 @@ import type { Rotation } from "./users/rotation.js";
 import type { UserTable } from "../system-group/users.js";
 import { ETCD_MEMBERS_MS } from "./ports/etcd-members.js";
 import { FILE_CHECK_MS, type GoneFiles } from "./files/gone-files.js";
+import { repairAndScrub } from "./files/repair.js";
 import type { NodeParts } from "./parts.js";
 import { prefersOthers } from "../protocol/status.js";
 
@@ -82,7 +83,7 @@ interface TaskInputs {
  */
 export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | null | undefined)[] {
   const { hasPort, joining, memoryReports, userTable } = inputs;
-  const { config, etcd, files, membership, runtime, users } = node;
+  const { config, etcd, files, membership, runtime, space, users } = node;
   const { isPersistent } = node.identity;
   const tls = config.tls ?? config.etcdTls;
   const onFatal = (error: unknown): void => node.onFatal(error);
@@ -114,10 +115,10 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
     tls && { name: "checking the certificates", run: () => node.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
     hasPort && { name: "moving shards", run: () => startMovers(node, userTable) },
     isPersistent && { name: "watching the files", run: () => node.goneFiles.check(), everyMs: FILE_CHECK_MS },
-    isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
-    { name: "freeing the space of deleted data", run: (signal) => files.shrink(signal), everyMs: SHRINK_CHECK_MS },
-    isPersistent && { name: "repairing the node's files", run: (signal) => files.repairAndScrub(signal), onFatal },
-    isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
+    isPersistent && { name: "keeping disk space in reserve", run: () => space.keeper.start() },
+    { name: "freeing the space of deleted data", run: (signal) => space.shrink(signal), everyMs: SHRINK_CHECK_MS },
+    isPersistent && { name: "repairing the node's files", run: (signal) => repairAndScrub(node, files.storages, signal), onFatal },
+    isPersistent && hasPort && { name: "sampling the free space", run: (signal) => space.sampleFreeSpace(signal) },
     (hasPort || isPersistent) && {
       name: "timing the disk and the links",
       run: () => node.slowness.check(),

@@ -50,9 +50,11 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
   "server/node/joining/joining.ts": { "identity.founders": "The stored members count, and the setting changes none." },
   "server/node/monitoring/slowness-watch.ts": { "${text}; ${advice}": "Slow is not wrong." },
   "server/embedded/open-store.ts": { "dir: dataDir": PASSES_ON },
-  "server/node/files/node-files.ts": {
+  "server/node/files/repair.ts": {
     OUTDATED_WARNING: "The node serves nothing from those files, and keeps them.",
     "has replaced this node": REPAIRED,
+  },
+  "server/node/space/node-space.ts": {
     "was not compacted": "The log has every write, so the next start is only slower.",
   },
   "server/node/peers/await-name.ts": { "to resolve": "The node has not begun to serve." },

@@ -297,7 +297,7 @@ export const EXEMPT: readonly string[] = [
   "Identity.advance",
   "KvNode.prepareToClose",
   "KvNode.transferOnce",
-  "NodeFiles.prepareToClose",
+  "NodeSpace.prepareToClose",
   "ShardController.runMover",
   "ShardController.readdress",
   "ShardController.identify",

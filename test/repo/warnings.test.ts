@@ -71,8 +71,9 @@ const OF_THE_LIBRARY: Reasons = {
   },
   "server/node/files/node-files.ts": {
     "was deleted, and is taken again": "The node has checked that no other process has written its files.",
-    "this.#warn(message)": "The node waits for a lock, or git may see its files. Neither changes the data.",
+    "this.warn(message)": "The node waits for a lock, or git may see its files. Neither changes the data.",
   },
+  "server/node/space/node-space.ts": { "files.warn(message)": "It passes on the warning of replay-check.ts." },
   "server/embedded/shared/handle.ts": {
     "Pass the same options": "One set of limits is in force. A refusal would stop a rolling reload that changes one.",
     "have no reply yet": "The calls only wait, within their timeouts.",

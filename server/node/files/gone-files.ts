@@ -16,6 +16,7 @@ import { reportTo } from "../../../transport/index.js";
 import { canElect, healthOf } from "../../health/health.js";
 import type { NodeParts } from "../parts.js";
 import { clusterStatus } from "../status.js";
+import { scrubIdentity } from "./repair.js";
 
 export const FILE_CHECK_MS = 1000;
 /**
@@ -80,7 +81,7 @@ export class GoneFiles {
       const changed = await files.watch.findChanged();
       if (signal.aborted) return;
       await this.#scrub(changed);
-      await poll(runtime.clock, { intervalMs: REPAIR_POLL_MS, signal }, () => !files.isRepairing);
+      await poll(runtime.clock, { intervalMs: REPAIR_POLL_MS, signal }, () => !this.#isRepairing);
     };
 
     const timeoutMs = Number.isFinite(limits.timeoutMs) ? (limits.timeoutMs as number) : REPAIR_MS;
@@ -91,6 +92,13 @@ export class GoneFiles {
       () => (this.#hasGivenUp = true),
     );
     ended.abort();
+  }
+
+  /** Whether a group that still runs has damaged files to replace. */
+  get #isRepairing(): boolean {
+    const { files, groups } = this.#node;
+    const running = [...groups.values()].filter(({ failure }) => failure === null);
+    return running.some(({ name }) => files.storageOf(name)?.durable.stats().damagedFiles);
   }
 
   /** Closing never fails over missing files, because tests often delete a folder first. */
@@ -127,7 +135,7 @@ export class GoneFiles {
       const paths = within.map(({ path }) => path);
       const group = [...groups.values()].find(({ name }) => files.realDirectoryOf(name) === directory);
       // A directory of no group is the node's own, which holds its identity file, node.json.
-      const damagedCount = await (group === undefined ? files.scrubIdentity() : group.integrity.scrubNow());
+      const damagedCount = await (group === undefined ? scrubIdentity(this.#node) : group.integrity.scrubNow());
 
       // Make the watch accept each file as it is now, so that it does not report the same change again.
       for (const file of within) file.accept();

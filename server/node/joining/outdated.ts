@@ -2,7 +2,7 @@
 //
 // Suppose that a node starts once before its volume is mounted. It finds an empty directory, and rejoins the cluster
 // with a new incarnation. At its next start the volume is back, but the cluster no longer accepts the data on it. The
-// node must then rejoin once more, as it does if its files are damaged (../files/node-files.ts). So this check runs
+// node must then rejoin once more, as it does if its files are damaged (../files/repair.ts). So this check runs
 // before the logs are opened.
 //
 // A majority must confirm that the data is outdated. Without that, the node starts, and staying.ts stops

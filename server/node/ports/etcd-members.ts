@@ -87,10 +87,10 @@ export class EtcdMembers {
 
   /** Writes the URLs to node.json in the background, if they have changed. */
   #record(): void {
-    const { identity, files, logger, shutdown } = this.#parts;
+    const { identity, logger, shutdown, space } = this.#parts;
     // A node that is closing may have released its directory, and one that is short of space needs its reserve for
     // data.
-    if (shutdown.aborted || files.space.keeper.state !== "ok") return;
+    if (shutdown.aborted || space.keeper.state !== "ok") return;
     const { urls } = this;
     const text = JSON.stringify(urls);
     if (text === this.#recorded) return;

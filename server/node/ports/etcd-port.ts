@@ -88,7 +88,7 @@ export async function loadEtcdPort(
         version: etcd.version ?? ETCD_VERSION,
         members,
         isReady: () => notReady(nodeStatus(parts)).length === 0,
-        isDiskFull: () => parts.files.space.keeper.state === "full",
+        isDiskFull: () => parts.space.keeper.state === "full",
         transfer: (target: number, signal: AbortSignal, deadlineMs: number) =>
           transferWithRetry(parts, {
             group: group.name,

@@ -27,7 +27,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   }
   for (const server of [servers.peer, servers.client]) server.addService(parts.backups.service);
   servers.peer.addService(joining.service);
-  servers.peer.addService(parts.files.space.service);
+  servers.peer.addService(parts.space.gate.service);
   servers.peer.addService(makePreferenceService(parts.groups));
   // With `Meet`, a peer introduces itself: it sends its id, and that of its data directory.
   servers.peer.addService(makePeerService((...introduction) => joining.meet(...introduction)));
