@@ -1,6 +1,6 @@
 // The `members` API of a client and of a node, which `kvraft member` calls too. A change is sent to the leader of the
-// system group (../node/membership/membership.ts). The caller then polls the nodes' statuses until every group has reached
-// those members.
+// system group (../node/membership/membership.ts). The caller then polls the nodes' statuses until every group has
+// reached those members.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import {

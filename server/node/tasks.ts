@@ -117,7 +117,11 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
     isPersistent && { name: "watching the files", run: () => node.goneFiles.check(), everyMs: FILE_CHECK_MS },
     isPersistent && { name: "keeping disk space in reserve", run: () => space.keeper.start() },
     { name: "freeing the space of deleted data", run: (signal) => space.shrink(signal), everyMs: SHRINK_CHECK_MS },
-    isPersistent && { name: "repairing the node's files", run: (signal) => repairAndScrub(node, files.storages, signal), onFatal },
+    isPersistent && {
+      name: "repairing the node's files",
+      run: (signal) => repairAndScrub(node, files.storages, signal),
+      onFatal,
+    },
     isPersistent && hasPort && { name: "sampling the free space", run: (signal) => space.sampleFreeSpace(signal) },
     (hasPort || isPersistent) && {
       name: "timing the disk and the links",

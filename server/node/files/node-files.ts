@@ -3,7 +3,14 @@
 
 import { pagingOptionsOf } from "../../../consensus/index.js";
 import { withDeadline, type Disk, type Runtime } from "../../../runtime/index.js";
-import { FileWatch, hideNodeFromGit, isRealDisk, joinPath, Reserve, type StorageStats } from "../../../storage/index.js";
+import {
+  FileWatch,
+  hideNodeFromGit,
+  isRealDisk,
+  joinPath,
+  Reserve,
+  type StorageStats,
+} from "../../../storage/index.js";
 import { silentLogger, type Logger } from "../../../transport/index.js";
 import type { ResolvedNode } from "../../config/config.js";
 import { throwWithCopyAdvice } from "../../health/shared-blocks.js";
@@ -104,7 +111,15 @@ export class NodeFiles {
   }
 
   #storageOptionsOf(group: string): GroupStorageOptions {
-    const { config, hasStarted, isStore, logger, logMemoryBytes = LOG_MEMORY_BYTES, observerOf, runtime } = this.#options;
+    const {
+      config,
+      hasStarted,
+      isStore,
+      logger,
+      logMemoryBytes = LOG_MEMORY_BYTES,
+      observerOf,
+      runtime,
+    } = this.#options;
     const { identity } = this;
     const { disk } = this.reserve;
     const observer = observerOf(group);

@@ -65,7 +65,11 @@ export async function noteDamageOrThrow(node: NodeToRepair, group: string, error
 /**
  * Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError
  */
-export async function repairAndScrub(node: NodeToRepair, storages: readonly GroupStorage[], signal: AbortSignal): Promise<void> {
+export async function repairAndScrub(
+  node: NodeToRepair,
+  storages: readonly GroupStorage[],
+  signal: AbortSignal,
+): Promise<void> {
   const { config, identity, logger, runtime } = node;
 
   // Step 3.

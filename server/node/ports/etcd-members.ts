@@ -12,7 +12,7 @@ import { DiskFullError } from "../../../storage/index.js";
 import { reportTo } from "../../../transport/index.js";
 import type { NodeParts } from "../parts.js";
 
-type Parts = Pick<NodeParts, "peers" | "identity" | "files" | "logger" | "shutdown">;
+type Parts = Pick<NodeParts, "peers" | "identity" | "space" | "logger" | "shutdown">;
 type Urls = Readonly<Record<number, string>>;
 
 /** The interval at which the boot ids of the connected peers are compared. The comparison sends nothing. */

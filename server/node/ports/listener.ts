@@ -14,7 +14,7 @@ import { underCurrentUsers, usersOfPort } from "../users/native-port.js";
 import type { NodeParts } from "../parts.js";
 import { makeNodeService, type NodeActions } from "./admin-service.js";
 
-type ListenerParts = NodeParts & { readonly system: { readonly announcements: Announcements } };
+type ListenerParts = NodeParts & { readonly membership: { readonly announcements: Announcements } };
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
