@@ -1,6 +1,7 @@
 // @module-tag slow
 
 import { readFileSync } from "node:fs";
+import { posix } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { describe, expect, test } from "vitest";
@@ -32,6 +33,11 @@ describe("tidy", () => {
   test("no import goes upwards or past a module's entry point", () => expect(layerProblems(tree)).toEqual([]));
   test.each(["server", "server/node", "tools/sweep"])("imports inside %s/ keep the order of its README", (folder) => {
     expect(orderProblems(tree, folder, readFileSync(`${root}${folder}/README.md`, "utf8"))).toEqual([]);
+  });
+  test("no folder has more than 35 source files", () => {
+    const sizes = new Map();
+    for (const folder of [...tree.keys()].map((path) => posix.dirname(path))) sizes.set(folder, (sizes.get(folder) ?? 0) + 1);
+    expect([...sizes].filter(([, size]) => size > 35)).toEqual([]);
   });
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
   test("no unreachable file", () => {

@@ -7,6 +7,7 @@ import { NODE_GROUP } from "../../../../../server/config/settings.js";
 
 import { writeRestoredIdentity } from "../../../../../server/offline/restored-identity.js";
 import type { Logger } from "../../../../../server/index.js";
+import { Identity } from "../../../../../server/node/identity/identity.js";
 import { Peers } from "../../../../../server/node/peers/peers.js";
 import { JOINING_SERVICE } from "../../../../../server/protocol/standing.js";
 import { CLUSTER_VERSION } from "../../../../../service/internal.js";
@@ -37,6 +38,26 @@ function untilVoter(cluster: NodeCluster, id: number): Promise<void> {
 
 describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   const settings = { engine };
+
+  test(
+    "the status of an added node goes through catching-up to member, and reading it changes no state",
+    story(
+      async (cluster, members) => {
+        const joiner = await cluster.join(4);
+        const shown = new Set([joiner.status().memberState]);
+        const adding = members.add({ ...cluster.addressOf(4), id: 4 });
+        await cluster.until(() => shown.add(joiner.status().memberState).has("member"));
+        await adding;
+        expect([...shown]).toEqual(["waiting", "catching-up", "member"]);
+
+        const observe = vi.spyOn(Identity.prototype, "observe");
+        joiner.status();
+        expect(observe).not.toHaveBeenCalled();
+        observe.mockRestore();
+      },
+      { settings },
+    ),
+  );
 
   test(
     "replaceLostData needs only a majority, and may stay set",
