@@ -139,7 +139,7 @@ export class KvClient implements AsyncDisposable {
       logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");
       this.#clerks.loseLeases(isKeyOfGroup);
     };
-    const makeShardRouter = (): CallRouter => this.#storeRoutes.router(onShardGroupRestored);
+    const makeShardRouter = (): CallRouter => this.#storeRoutes.shardRouter(onShardGroupRestored);
     const clerkRuntime = options.runtime ?? withSharedJobs(runtime, seeds, group);
     this.#clerks = new Clerks(servers(), { runtime: clerkRuntime, onWaiting: reportWaiting }, makeShardRouter);
     this.clerk = this.makeClerk();

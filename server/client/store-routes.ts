@@ -79,7 +79,7 @@ export class StoreRoutes {
    * when a group has been restored from a backup, and so has lost its leases. `isLost(key)` then says whether a key is
    * in that group.
    */
-  router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
+  shardRouter(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
     return makeRouter({
       ...this.#shardOptions(),
       onRestored,

@@ -22,7 +22,7 @@ import { OPEN_DEFAULT_NOTICE } from "../system-group/users.js";
 import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
 import { MORE_OF, oldLimitWarnings, smallNodeWarnings } from "./memory-findings.js";
-import { describeSlowness, slowMsOf } from "./slowness.js";
+import { describeSlowness, slowMsOf } from "./slowness-text.js";
 import { needsUpgrade, nodesStoppedIn, stoppedMachinesOf } from "./stopped-machines.js";
 import { problemLines } from "./verdict.js";
 

@@ -7,7 +7,7 @@ import { ConfigError } from "../config/error.js";
 import { allGroups, type NodeStatus, type Sample } from "../protocol/status.js";
 import { groupViews, memberOf } from "./group-views.js";
 import { canElect, healthOf, majorityOf, type Health, type NodeHealth } from "./health.js";
-import { slowMsOf } from "./slowness.js";
+import { slowMsOf } from "./slowness-text.js";
 import { problemLines } from "./verdict.js";
 
 /**

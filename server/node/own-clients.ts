@@ -58,7 +58,7 @@ export class OwnClients {
       // The router serves a sharded store. If a shard group is restored from a backup, the clerk must give up its locks
       // and leases there. That happens only later, when `core` exists.
       const onRestored = (wasInGroup: (key: string) => boolean): void => core.onRestored(wasInGroup);
-      const makeRouter = (): CallRouter => this.routesOf(group).router(onRestored);
+      const makeRouter = (): CallRouter => this.routesOf(group).shardRouter(onRestored);
       const clerkOptions = { name: KV_SERVICE, servers: this.#serversUnlessClosing(group), makeRouter };
       const core: ClerkCore = makeCore({ ...this.#commonOptions(group), ...clerkOptions });
       return core.clerk;

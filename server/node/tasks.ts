@@ -21,7 +21,7 @@ import type { Rotation } from "./users/rotation.js";
 import type { UserTable } from "../system-group/users.js";
 import { ETCD_MEMBERS_MS } from "./ports/etcd-members.js";
 import { FILE_CHECK_MS, type GoneFiles } from "./files/gone-files.js";
-import { repairAndScrub } from "./files/repair.js";
+import { finishReplacement, keepScrubbingIdentity } from "./files/repair.js";
 import type { NodeParts } from "./parts.js";
 import { prefersOthers } from "../protocol/status.js";
 
@@ -119,7 +119,7 @@ export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | nu
     { name: "freeing the space of deleted data", run: (signal) => space.shrink(signal), everyMs: SHRINK_CHECK_MS },
     isPersistent && {
       name: "repairing the node's files",
-      run: (signal) => repairAndScrub(node, files.storages, signal),
+      run: (signal) => finishReplacement(node, files.storages, signal).then(() => keepScrubbingIdentity(node, signal)),
       onFatal,
     },
     isPersistent && hasPort && { name: "sampling the free space", run: (signal) => space.sampleFreeSpace(signal) },

@@ -297,7 +297,6 @@ export const EXEMPT: readonly string[] = [
   "Identity.advance",
   "KvNode.prepareToClose",
   "KvNode.transferOnce",
-  "NodeSpace.prepareToClose",
   "ShardController.runMover",
   "ShardController.readdress",
   "ShardController.identify",

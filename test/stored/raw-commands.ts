@@ -46,7 +46,7 @@ async function withClient<T>({ nodes, runtime, sockets }: Target, use: (client: 
   const router = new Router(discovery, runtime.clock);
   const servers = () => router.servers("kv", () => null);
   const routes = new StoreRoutes({ link, servers, onWaiting() {} });
-  const makeRouter = () => routes.router(() => {});
+  const makeRouter = () => routes.shardRouter(() => {});
   const client: RawClient = new Client({ runtime, name: KV_SERVICE, servers: servers(), sizeOf, makeRouter });
   try {
     return await use(client);

@@ -21,7 +21,7 @@ import { timedDisk, type GroupObserver } from "../group/observer.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import { Identity } from "../identity/identity.js";
 import { refuseOverlookedData } from "../identity/misplaced.js";
-import { noteDamageOrThrow } from "./repair.js";
+import { beginReplacingDamaged } from "./repair.js";
 
 export interface NodeFilesOptions {
   readonly config: ResolvedNode;
@@ -102,7 +102,7 @@ export class NodeFiles {
         this.#storages.set(group, await GroupStorage.open(options));
         return;
       } catch (error) {
-        await noteDamageOrThrow({ ...this.#options, identity }, group, error);
+        await beginReplacingDamaged({ ...this.#options, identity }, group, error);
       }
     }
 

@@ -39,7 +39,7 @@ interface NodeToRepair {
 }
 
 /** Step 1 for data that is outdated or missing. @throws ConfigError if `replaceLostData` is a mistake. */
-export async function noteLostData(node: NodeToRepair, groups: readonly string[], peers: Peers): Promise<void> {
+export async function beginReplacingLost(node: NodeToRepair, groups: readonly string[], peers: Peers): Promise<void> {
   const { config, identity, logger, runtime } = node;
   const isSuperseded = config.replaceLostData && (await isOutdated(identity, config.address, peers));
   if (isSuperseded) await identity.noteOutdated(runtime);
@@ -54,7 +54,7 @@ export async function noteLostData(node: NodeToRepair, groups: readonly string[]
 }
 
 /** Step 1 for a group whose storage has failed to open. @throws `error` unless it is damage that may be replaced. */
-export async function noteDamageOrThrow(node: NodeToRepair, group: string, error: unknown): Promise<void> {
+export async function beginReplacingDamaged(node: NodeToRepair, group: string, error: unknown): Promise<void> {
   if (!node.config.replaceLostData || !isDamage(error)) throw error;
   const { file, offset, reason } = error as CorruptLogError;
   const what = error.code === "DATA_LOST" ? `${file} is missing` : `${file} is damaged at byte ${offset}: ${reason}`;
@@ -62,23 +62,21 @@ export async function noteDamageOrThrow(node: NodeToRepair, group: string, error
   await node.identity.noteDamage(group, node.runtime);
 }
 
-/**
- * Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError
- */
-export async function repairAndScrub(
+/** Step 3. It does nothing on a node without damage. @throws DiskFailedError */
+export async function finishReplacement(
   node: NodeToRepair,
   storages: readonly GroupStorage[],
   signal: AbortSignal,
 ): Promise<void> {
-  const { config, identity, logger, runtime } = node;
+  if (!node.identity.isDamaged) return;
+  await node.identity.repaired;
+  await Promise.all(storages.map((storage) => storage.beginAnew(signal)));
+  node.logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
+}
 
-  // Step 3.
-  if (identity.isDamaged) {
-    await identity.repaired;
-    await Promise.all(storages.map((storage) => storage.beginAnew(signal)));
-    logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
-  }
-
+/** Scrubs node.json now, and then every `verifyInterval` until `signal` is aborted. */
+export async function keepScrubbingIdentity(node: NodeToRepair, signal: AbortSignal): Promise<void> {
+  const { config, runtime } = node;
   while (!signal.aborted) {
     await scrubIdentity(node);
     if (config.verifyInterval === 0) return;

@@ -4,7 +4,8 @@
 // are missing or cut short, or that a peer has lost its data. See ../joining/admission.ts. The file also holds the
 // membership state (../joining/README.md), and the peers' etcd URLs (../ports/etcd-members.ts).
 //
-// A node that starts with `replaceLostData` and finds damaged files replaces its data in three steps:
+// A node that starts with `replaceLostData` and finds damaged files replaces its data in three steps, which
+// ../files/repair.ts explains:
 //
 // 1. `noteDamage` gives up the files and takes a new incarnation, but only in memory. The content is now "tentative".
 // 2. `beginRepair` persists the new incarnation, once a majority that still has its data has answered.

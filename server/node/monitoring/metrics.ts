@@ -16,7 +16,7 @@ import type { NodeCredentials } from "../users/node-credentials.js";
 import { EtcdMetrics } from "./etcd-metrics.js";
 import { healthOf } from "../../health/health.js";
 import type { GroupObserver } from "../group/observer.js";
-import { slowMsOf } from "../../health/slowness.js";
+import { slowMsOf } from "../../health/slowness-text.js";
 import { clearSamples, Counter, Gauge, Histogram, Registry, type LabelValues } from "./prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */

@@ -5,7 +5,7 @@ import { getOrMake } from "../../../runtime/index.js";
 import type { StorageStats } from "../../../storage/index.js";
 import type { Logger } from "../../../transport/index.js";
 import type { Slowness } from "../../protocol/status.js";
-import { describeSlowness, ROUND_TRIPS_PER_TIMEOUT } from "../../health/slowness.js";
+import { describeSlowness, ROUND_TRIPS_PER_TIMEOUT } from "../../health/slowness-text.js";
 
 export const SLOWNESS_CHECK_MS = 1000;
 /** A disk is slow if `SLOW_SYNCS` of its last `SYNC_SAMPLES` sampled syncs were, even with fast ones in between. */
