@@ -39,7 +39,7 @@ import { ClusterUsers } from "./admin/cluster-users.js";
 import { ConnectDeadline, Deadline, deadlineOf, DEFAULT_TIMEOUT_MS, givenTimeout } from "./client/deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
-import { transferLeadership } from "./admin/leadership.js";
+import { transferLeadership } from "./admin/transfer-leadership.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Reachability } from "./client/reachability.js";

@@ -16,7 +16,7 @@ import { Assembly } from "./assembly.js";
 import type { Loading } from "../protocol/loading.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./options.js";
 import { nodeStatus } from "./status.js";
-import { transferFrom, transferWithRetry, type NodeTransfer } from "./ports/transfer.js";
+import { transferFrom, transferWithRetry, type NodeTransfer } from "./ports/transfer-leadership.js";
 import type { NodeBackups } from "./backup/node-backups.js";
 import type { BackupOptions } from "../backup/options.js";
 import type { ResolvedNode } from "../config/config.js";

@@ -15,7 +15,7 @@ import { engineOptionsOf } from "./group/config.js";
 import { Group, type AnyStateMachine, type GroupListener } from "./group/group.js";
 import { PREFERENCE_SERVICE } from "./group/leader-preference.js";
 import type { GroupOptions } from "./group/options.js";
-import type { AdmissionFilter } from "./joining/admission.js";
+import type { AdmissionFilter } from "./joining/admission-filter.js";
 import { needsListing } from "./joining/member-state.js";
 import { scrubIdentity } from "./files/repair.js";
 import type { Membership } from "./membership/membership.js";

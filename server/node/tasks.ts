@@ -9,7 +9,7 @@ import { GROUP_START_CHECK_MS } from "./membership/group-starts.js";
 import type { Joining } from "./joining/joining.js";
 import { MEMORY_POLL_MS, type MemoryReports } from "./memory/memory-reports.js";
 import type { Membership } from "./membership/membership.js";
-import { nameCluster } from "./membership/naming.js";
+import { nameCluster } from "./membership/cluster-identity.js";
 import { logRestoredMembers } from "./membership/restored-members.js";
 import { SLOWNESS_CHECK_MS } from "./monitoring/slowness-watch.js";
 import { logLoopbackWarning } from "./peers/loopback-name.js";

@@ -1,5 +1,6 @@
 // The messages of a node's admin service (status, users, members and the like), and of the RPC `Meet`, with which nodes
-// exchange the ids of their data directories (../node/joining/admission.ts). Nodes and clients share these types.
+// exchange the ids of their data directories (../node/joining/admission-filter.ts). Nodes and clients share these
+// types.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";

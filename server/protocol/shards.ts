@@ -1,5 +1,5 @@
 // The messages of the join check: before a cluster joins a sharded store as a shard group, a node of the cluster with
-// the shard map checks and prepares it (../node/shards/admission.ts).
+// the shard map checks and prepares it (../node/shards/join-check.ts).
 
 import type { ShardGroup } from "../../shards/internal.js";
 

@@ -437,7 +437,7 @@ export class ClusterShards<Client = unknown> {
     }
   }
 
-  /** Has a node of the map's cluster check or enroll a joining group (../../node/shards/admission.ts). */
+  /** Has a node of the map's cluster check or enroll a joining group (../../node/shards/join-check.ts). */
   async #admit(given: ShardGroup, mode: AdmitMode, call: CallOptions): Promise<Admission> {
     const dryRun = mode === "check";
     const { admit, clock, group: mapGroup } = this.#access;

@@ -1,8 +1,8 @@
 // Replaces a node's lost, damaged or outdated files with a fresh copy from its cluster, if `replaceLostData` is set.
 //
 // node.json (`Identity`) holds the node's incarnation, which is the random id of its data directory. The other nodes
-// know it by that id, and it votes only after they have admitted it (../joining/admission.ts). A node that has lost
-// data must take a new incarnation, because it may have forgotten votes and acknowledged entries.
+// know it by that id, and it votes only after they have admitted it (../joining/admission-filter.ts). A node that has
+// lost data must take a new incarnation, because it may have forgotten votes and acknowledged entries.
 //
 // A node that finds damage replaces itself in three steps:
 //
@@ -14,8 +14,8 @@
 // 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch
 //    up. The node records its admission last, so a crash repeats this step.
 //
-// A directory is outdated if the cluster has since replaced it with another (../joining/outdated.ts). It goes through
-// the same steps, with all its groups.
+// A directory is outdated if the cluster has since replaced it with another (../joining/outdated-directory.ts). It goes
+// through the same steps, with all its groups.
 
 import type { Runtime } from "../../../runtime/index.js";
 import { isDamage, type CorruptLogError } from "../../../storage/index.js";
@@ -23,7 +23,7 @@ import { reportTo, type Logger } from "../../../transport/index.js";
 import type { ResolvedNode } from "../../config/config.js";
 import type { GroupStorage } from "../group/storage.js";
 import type { Identity } from "../identity/identity.js";
-import { isOutdated } from "../joining/outdated.js";
+import { isOutdated } from "../joining/outdated-directory.js";
 import type { Peers } from "../peers/peers.js";
 
 const OUTDATED_WARNING =

@@ -180,9 +180,9 @@ export class Group {
     // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
     this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
-    // A peer's message passes two filters before the engine: `admission` checks its sender (../joining/admission.ts),
-    // and `suspension` keeps it out while this replica is suspended. `isFenced` tightens the first check for a group
-    // that was added to the cluster later.
+    // A peer's message passes two filters before the engine: `admission` checks its sender
+    // (../joining/admission-filter.ts), and `suspension` keeps it out while this replica is suspended. `isFenced`
+    // tightens the first check for a group that was added to the cluster later.
     this.servers.peer.addService(admission.service(this.suspension.forEngine(this.raft.service), isFenced));
     this.raft.onStateChange(() => this.#onStateChange());
     wrappers?.begun?.(this.kv);

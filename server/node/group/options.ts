@@ -11,7 +11,7 @@ import type { Step, Write } from "../../../service/internal.js";
 import type { Logger } from "../../../transport/index.js";
 import type { ResolvedNode } from "../../config/config.js";
 import type { LogLimits } from "../../config/state-limits.js";
-import type { AdmissionFilter } from "../joining/admission.js";
+import type { AdmissionFilter } from "../joining/admission-filter.js";
 import type { AuditLog } from "../audit/audit-log.js";
 import type { GroupObserver, GroupWatcher } from "./observer.js";
 import type { Engine } from "./engines.js";

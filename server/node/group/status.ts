@@ -104,7 +104,7 @@ function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<Sto
 
 /**
  * Returns which node's memory sets the store's size limit. The leader records that with the limits, as their "basis"
- * (../memory/shared-limits.ts). The limit normally suits a majority of the voters. With `keepsOldLimit`, it suits
+ * (../memory/default-limits.ts). The limit normally suits a majority of the voters. With `keepsOldLimit`, it suits
  * only the leader, because the store was already larger when the cluster was upgraded to that rule.
  */
 function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | "keepsOldLimit"> {

@@ -43,7 +43,7 @@ export interface Content extends StoredState {
   readonly instanceId?: string;
   /**
    * A random id that tells clusters of the same name apart. It exists from cluster version 3 on; see
-   * ../membership/naming.ts.
+   * ../membership/cluster-identity.ts.
    */
   readonly clusterIdentity?: string;
   /**

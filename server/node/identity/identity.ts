@@ -1,8 +1,8 @@
 // The file node.json identifies a data directory: its cluster, node id and engine, the founders, and a random id, the
 // incarnation. It also records the incarnations of the peers, the newest log file of each group, and where that file
 // ended at the last clean stop. With these a node detects that it was started on the wrong directory, that log files
-// are missing or cut short, or that a peer has lost its data. See ../joining/admission.ts. The file also holds the
-// membership state (../joining/README.md), and the peers' etcd URLs (../ports/etcd-members.ts).
+// are missing or cut short, or that a peer has lost its data. See ../joining/admission-filter.ts. The file also holds
+// the membership state (../joining/README.md), and the peers' etcd URLs (../ports/etcd-members.ts).
 //
 // A node that starts with `replaceLostData` and finds damaged files replaces its data in three steps, which
 // ../files/repair.ts explains:
@@ -167,9 +167,10 @@ export class Identity {
     const admitted = ids.length === 1 || !isPersistent;
     const newest = newestClusterVersion(runtime);
     const clusterVersion = Math.min(config.maxClusterVersion ?? newest, newest);
-    // A sole founder draws the cluster's random identity now, and not later through the log (../membership/naming.ts),
-    // because it serves at once. It may be a wiped node of an older cluster, whose clients still call this address.
-    // They compare the identity in the handshake, and so notice that this is another cluster.
+    // A sole founder draws the cluster's random identity now, and not later through the log
+    // (../membership/cluster-identity.ts), because it serves at once. It may be a wiped node of an older cluster, whose
+    // clients still call this address. They compare the identity in the handshake, and so notice that this is another
+    // cluster.
     const drawsClusterIdentity = admitted && isPersistent && !config.replaceLostData;
     const isNew = isFirstStart && clusterVersion === newest;
     const content: Content = {
@@ -451,8 +452,8 @@ export class Identity {
 
   /**
    * Like `noteDamage`, but for all groups, because the cluster knows a later incarnation of this node. For example, the
-   * node has once rejoined with an empty directory, while its volume was not mounted (../joining/outdated.ts). Call it
-   * before any log is opened.
+   * node has once rejoined with an empty directory, while its volume was not mounted
+   * (../joining/outdated-directory.ts). Call it before any log is opened.
    */
   noteOutdated(runtime: Runtime): Promise<void> {
     return this.#enqueue(async () => {

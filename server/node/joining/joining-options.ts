@@ -8,7 +8,7 @@ import { addressText } from "../../config/address-text.js";
 import type { ClientFlags } from "../../config/client-flags.js";
 import type { ResolvedNode } from "../../config/config.js";
 import type { NodeAddress } from "../../config/settings.js";
-import type { AdmissionFilter } from "./admission.js";
+import type { AdmissionFilter } from "./admission-filter.js";
 import type { Identity } from "../identity/identity.js";
 import type { diskFullGuard } from "./seek-admission.js";
 import type { Peers } from "../peers/peers.js";

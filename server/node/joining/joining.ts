@@ -19,7 +19,7 @@ import { InvalidArgumentError, KvraftError, shell } from "../../../runtime/index
 import { MIN_SERVING_VERSION } from "../../../service/internal.js";
 import { addressText } from "../../config/address-text.js";
 import type { NodeAddress } from "../../config/settings.js";
-import { DataLostError, NotAMemberError } from "./admission.js";
+import { DataLostError, NotAMemberError } from "./admission-filter.js";
 import { diskFullGuard, introduce, seekAdmission } from "./seek-admission.js";
 import type { AdmissionOptions, AdmissionPeer, Meeting, Round } from "./seek-admission.js";
 import { PEER_SERVICE } from "../../protocol/admin.js";

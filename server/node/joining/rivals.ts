@@ -8,7 +8,7 @@
 //   a cluster of their own.
 
 import { addressText } from "../../config/address-text.js";
-import { displace } from "./admission.js";
+import { displace } from "./admission-filter.js";
 import { addedAt } from "./member-state.js";
 import type { Report } from "./reports.js";
 import { newestOf, provesRemoval, type Standing } from "../../protocol/standing.js";

@@ -1,5 +1,5 @@
 // How a node with a new data directory gets admitted, and how an admitted node meets its remaining peers. Both use the
-// RPC `Meet`, in which two nodes exchange their incarnations. admission.ts explains why, and defines the terms.
+// RPC `Meet`, in which two nodes exchange their incarnations. admission-filter.ts explains why, and defines the terms.
 
 import { Members } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";
@@ -7,7 +7,7 @@ import { DiskFullError } from "../../../storage/index.js";
 import type { Logger } from "../../../transport/index.js";
 import type { MeetReply } from "../../protocol/admin.js";
 import { describeFounding, FOUNDING_ADVICE } from "../../protocol/founding.js";
-import { DataLostError, displace } from "./admission.js";
+import { DataLostError, displace } from "./admission-filter.js";
 import type { Identity } from "../identity/identity.js";
 import { takesPart } from "./member-state.js";
 

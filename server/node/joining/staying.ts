@@ -14,7 +14,7 @@
 
 import { withTransferOptions, type MemberList } from "../../../consensus/index.js";
 
-import { displace, RemovedError } from "./admission.js";
+import { displace, RemovedError } from "./admission-filter.js";
 import { newestOf, provesRemoval, showsDropped, type Self } from "../../protocol/standing.js";
 import {
   flagsToReach,

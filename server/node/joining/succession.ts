@@ -15,7 +15,7 @@
 
 import { KvraftError, poll, shell } from "../../../runtime/index.js";
 import { addressText } from "../../config/address-text.js";
-import type { ElectionRole } from "./admission.js";
+import type { ElectionRole } from "./admission-filter.js";
 import type { Successor } from "../identity/identity-file.js";
 import type { Identity } from "../identity/identity.js";
 import type { Peers } from "../peers/peers.js";

@@ -1,6 +1,6 @@
 // Keeps the size limits of a key/value group in step with the memory of its members. While a node leads such a group,
-// it polls its peers for their memory, and commits to the group's log the limits that shared-limits.ts derives from the
-// replies. On a node without a disk, the same periodic poll also warns if a store is about to outgrow the memory.
+// it polls its peers for their memory, and commits to the group's log the limits that default-limits.ts derives from
+// the replies. On a node without a disk, the same periodic poll also warns if a store is about to outgrow the memory.
 
 import { Internal } from "../../../runtime/index.js";
 import { type MemoryReport, type StateLimits } from "../../../service/internal.js";
@@ -9,7 +9,7 @@ import { reportTo, singleFlight, type SingleFlight } from "../../../transport/in
 import type { NodeParts } from "../parts.js";
 import { memoryOf, stateLimitsOf, withRoomForUncounted } from "../../config/state-limits.js";
 import { JOINING_SERVICE, type Standing } from "../../protocol/standing.js";
-import { sharedLimits } from "./shared-limits.js";
+import { sharedLimits } from "./default-limits.js";
 
 export const MEMORY_POLL_MS = 1000;
 

@@ -24,7 +24,7 @@ import {
   type UserCommand,
   type UserTable,
 } from "../../system-group/users.js";
-import type { NodeTransfer } from "./transfer.js";
+import type { NodeTransfer } from "./transfer-leadership.js";
 
 /** The operations that the admin service needs from its node. */
 export interface NodeActions {

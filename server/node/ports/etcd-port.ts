@@ -16,7 +16,7 @@ import { EtcdMembers } from "./etcd-members.js";
 import type { NodeOptions } from "../options.js";
 import type { EtcdPort, NodeParts } from "../parts.js";
 import { nodeStatus } from "../status.js";
-import { transferWithRetry } from "./transfer.js";
+import { transferWithRetry } from "./transfer-leadership.js";
 
 /** The states of a node at the first start of a new cluster. With `replaceLostData`, it begins as "replacing". */
 const FOUNDING_STATES = ["founding", "replacing", "founder"];

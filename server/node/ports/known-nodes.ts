@@ -64,7 +64,7 @@ export class KnownNodes implements NodeCertificates {
     const name = route.slice(0, route.indexOf("/"));
     const log = this.#parts.groups.get(name)?.raft;
     if (log === undefined || !route.startsWith(`${name}/${log.service.name}.`)) return false;
-    // The admission filter (../joining/admission.ts) then checks that the sender knows this data directory.
+    // The admission filter (../joining/admission-filter.ts) then checks that the sender knows this data directory.
     const leader = log.leaderHint();
     return leader === null || String(leader) === id;
   }

@@ -18,7 +18,7 @@ export function missingShard(
 }
 
 /**
- * Records the identity of a group that has passed the join check (admission.ts). Returns false if the map has changed
+ * Records the identity of a group that has passed the join check (join-check.ts). Returns false if the map has changed
  * since `state`. If the configuration has the name at other addresses, nothing is recorded yet: the join check runs
  * again once the new addresses are stored.
  */

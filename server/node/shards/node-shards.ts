@@ -1,5 +1,5 @@
 // Connects a node's parts to its duties in a sharded store: moving shards between clusters (node-mover.ts), and
-// checking a cluster that is to join the store (admission.ts).
+// checking a cluster that is to join the store (join-check.ts).
 
 import type { ShardGroup } from "../../../shards/internal.js";
 import type { NodeParts } from "../parts.js";
@@ -8,7 +8,7 @@ import { optionsForGroup } from "../../client/options.js";
 import { USERS_GROUP } from "../../config/settings.js";
 import { KvClient } from "../../connect.js";
 import type { UserTable } from "../../system-group/users.js";
-import { admitGroup } from "./admission.js";
+import { admitGroup } from "./join-check.js";
 import { NodeMover } from "./node-mover.js";
 import type { Admission, AdmitRequest } from "../../protocol/shards.js";
 import type { StoreRoutes } from "../../client/store-routes.js";

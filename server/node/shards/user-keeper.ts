@@ -8,7 +8,7 @@ import { DEFAULT_GROUP, USERS_GROUP } from "../../config/settings.js";
 import type { KvClient } from "../../connect.js";
 import { allGroups, holdsMapOf, type NodeStatus } from "../../protocol/status.js";
 import type { UserTable } from "../../system-group/users.js";
-import { copyUsers } from "./admission.js";
+import { copyUsers } from "./join-check.js";
 import type { StoreRoutes } from "../../client/store-routes.js";
 
 const POLL_MS = 1000;

@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from "../mutant.js";
 
 const LEADER_ALONE: Edit = [
-  "server/node/memory/shared-limits.ts",
+  "server/node/memory/default-limits.ts",
   "return [leader, ...majorities];",
   "return [leader, ...majorities.slice(0, 0)];",
 ];

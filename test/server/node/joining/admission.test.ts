@@ -7,7 +7,7 @@ import type { MemberList } from "../../../../consensus/index.js";
 import { makeService, type Caller } from "../../../../labrpc/index.js";
 import { realRuntime, SeededRandom } from "../../../../runtime/index.js";
 import { resolveNode, type ResolvedNode } from "../../../../server/config/config.js";
-import { AdmissionFilter } from "../../../../server/node/joining/admission.js";
+import { AdmissionFilter } from "../../../../server/node/joining/admission-filter.js";
 import {
   seekAdmission,
   type AdmissionOptions,

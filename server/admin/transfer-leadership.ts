@@ -1,5 +1,5 @@
 // The client's side of `KvClient.transferLeadership`. It finds the group's leader, asks it to step down, and checks who
-// wins the election. transfer.ts repeats a request that the leader has given up.
+// wins the election. transfer-retry.ts repeats a request that the leader has given up.
 
 import { checkOptions, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
@@ -11,7 +11,7 @@ import { deadlineOf, type Deadline } from "../client/deadline.js";
 import type { Discovery } from "../client/discovery.js";
 import { leaderAmong } from "./leader-round.js";
 import type { Reachability } from "../client/reachability.js";
-import { transfer, type TransferRoute } from "./transfer.js";
+import { transfer, type TransferRoute } from "./transfer-retry.js";
 
 /**
  * The timeout within one round of the search for the leader. It is short, so that a silent node delays no later round.

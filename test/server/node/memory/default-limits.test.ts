@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import type { MemberList } from "../../../../consensus/index.js";
 import { limitsOfNode } from "../../../../server/backup/etcd-contents.js";
-import { sharedLimits } from "../../../../server/node/memory/shared-limits.js";
+import { sharedLimits } from "../../../../server/node/memory/default-limits.js";
 
 const GIB = 2 ** 30;
 
