@@ -1,4 +1,4 @@
-// The start of a service's snapshot. server/snapshotter.ts writes a snapshot as:
+// The start of a service's snapshot. server/sessions/snapshotter.ts writes a snapshot as:
 //
 // 1. one header chunk, `[...clusterTag, ...HeaderFields]`;
 // 2. `sessionChunkCount` chunks of client sessions;

@@ -1,6 +1,6 @@
 import { decode, encode, Internal } from "../runtime/index.js";
 import { clusterTag, splitClusterTag } from "./entries.js";
-import type { SessionRow } from "./server/sessions.js";
+import type { SessionRow } from "./server/sessions/sessions.js";
 import type { HeaderFields } from "./snapshot-header.js";
 import { decodeLimits, encodeLimits, type WrittenLimits } from "./state-machine.js";
 

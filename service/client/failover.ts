@@ -5,7 +5,7 @@
 
 import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { Linked } from "../server/lru-map.js";
+import { Linked } from "../server/sessions/lru-map.js";
 import { NO_SESSION } from "../entries.js";
 import { ReplyAt, Status, type Method, type Reply } from "../messages.js";
 import type { Route } from "./route.js";

@@ -1,8 +1,8 @@
 // The hooks by which a client answers a query itself, instead of sending it.
 //
-// A query that follows a pending command on its key is *held* until that command has ended (key-order.ts), and the next
-// command on the key must in turn wait for the query. A *forwarder* spares that next command the wait. It lets the
-// command go, and derives the query's result from the results of the earlier commands. The name comes from a CPU's
+// A query that follows a pending command on its key is *held* until that command has ended (order/key-order.ts), and
+// the next command on the key must in turn wait for the query. A *forwarder* spares that next command the wait. It lets
+// the command go, and derives the query's result from the results of the earlier commands. The name comes from a CPU's
 // store-to-load forwarding. kvraft/client/forwarding/ has the key/value store's forwarder.
 
 import type { Call, Span } from "./call.js";

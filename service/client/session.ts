@@ -2,8 +2,9 @@
 // gives each command the session's next sequence number.
 //
 // A client cannot tell a lost request from a lost reply. So a command is numbered once, and every retry has the same
-// session and number, by which the servers recognize it (service/server/dedup.ts). For the same reason, a command that
-// was sent never moves to a new session. If its session has expired, the command fails with an unknown outcome.
+// session and number, by which the servers recognize it (service/server/sessions/dedup.ts). For the same reason, a
+// command that was sent never moves to a new session. If its session has expired, the command fails with an unknown
+// outcome.
 //
 // Example: session 7 sends two appends as numbers 4 and 5, and the leader commits them and dies. The retry brings 4 and
 // 5 to the next leader, which applies neither again, and returns their cached results.

@@ -8,10 +8,10 @@
 import { EntryKind, type Entry } from "../entries.js";
 import type { SnapshotChunks } from "../snapshot-chunks.js";
 import { FIRST_CLUSTER_VERSION } from "../versions.js";
-import { Session } from "../server/dedup.js";
-import type { OpenedSnapshot, SessionRow } from "../server/session-chunks.js";
-import { SessionTable, type TableLimits } from "../server/session-table.js";
-import { UNVERSIONED, type VersionsInForce } from "../server/versions-in-force.js";
+import { Session } from "../server/sessions/dedup.js";
+import type { OpenedSnapshot, SessionRow } from "../server/sessions/session-chunks.js";
+import { SessionTable, type TableLimits } from "../server/sessions/session-table.js";
+import { UNVERSIONED, type VersionsInForce } from "../server/sessions/versions-in-force.js";
 
 /** Converts the entries and snapshots of release 0.1, whose format depends on the kind of service. */
 export interface OldFormat<C> {

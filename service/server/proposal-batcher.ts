@@ -9,7 +9,7 @@ import { sizeOf } from "../../storage/contract.js";
 import { EntryKind, type Batch } from "../entries.js";
 import { Status, type Reply } from "../messages.js";
 import type { Proposer } from "./proposer.js";
-import type { Results } from "./sessions.js";
+import type { Results } from "./sessions/sessions.js";
 
 /** Approximate maximum bytes of a bundle. Larger bundles would save little more. */
 const MAX_BUNDLE_BYTES = 16 << 10;

@@ -23,7 +23,7 @@ import type { CatchUp } from "./catch-up.js";
 import { replyToError } from "./refusals.js";
 import { Reserve, type ReserveOptions } from "./reserve.js";
 import type { Rsm } from "./rsm.js";
-import type { Sessions, Results } from "./sessions.js";
+import type { Sessions, Results } from "./sessions/sessions.js";
 import { encodeLimits, type StateLimits } from "../state-machine.js";
 
 /**

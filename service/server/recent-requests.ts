@@ -1,5 +1,5 @@
-// Lets the retry of a write request share the reply to its first copy. Dedup (dedup.ts) makes any retry safe, but only
-// after the retry has been replicated, which would add to the load that has delayed the first copy.
+// Lets the retry of a write request share the reply to its first copy. Dedup (sessions/dedup.ts) makes any retry safe,
+// but only after the retry has been replicated, which would add to the load that has delayed the first copy.
 //
 // A reply is shared while the first copy is in flight. A slow reply is also kept afterwards. Its client has probably
 // stopped waiting, and over a thin link the retry arrives late, and would be just as slow.

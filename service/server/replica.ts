@@ -1,5 +1,5 @@
 // One server's replica of a service: the log and its apply loop (rsm.ts), whose entries pass the client sessions
-// (sessions.ts), which deduplicate retries, on their way to the state machine. The leader also writes versions
+// (sessions/sessions.ts), which deduplicate retries, on their way to the state machine. The leader also writes versions
 // (upgrader.ts), its clock and its size limits (proposer.ts) into the log, so that all replicas agree.
 //
 // A replica knows nothing of RPCs. A server puts `Handlers` (handlers.ts) in front of it.
@@ -14,7 +14,7 @@ import { peersOf } from "./member-ends.js";
 import { handlerOptionsOf, maxVersionsOf, type HandlerOptions, type ServiceOptions } from "./options.js";
 import { Proposer } from "./proposer.js";
 import { Rsm } from "./rsm.js";
-import { Sessions, type Results } from "./sessions.js";
+import { Sessions, type Results } from "./sessions/sessions.js";
 import { Upgrader } from "./upgrader.js";
 
 /** A healthy server answers a version poll within this time, or within an election timeout if that is longer. */

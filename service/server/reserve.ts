@@ -58,7 +58,7 @@ export class Reserve<C> {
 
   /**
    * Cuts a batch before its first command with another share, because an entry has one set of limits. The client sends
-   * the rest again, as it does if the replicas stop early (batch-applier.ts).
+   * the rest again, as it does if the replicas stop early (sessions/batch-applier.ts).
    */
   firstPartOf(batch: Batch<C>): { readonly part: Batch<C>; readonly share: number } {
     const [kind, session, proof, firstSeq, commands] = batch;

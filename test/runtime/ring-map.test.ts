@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 
 import { RingMap, SeededRandom } from "../../runtime/index.js";
-import { Linked, LruMap } from "../../service/server/lru-map.js";
+import { Linked, LruMap } from "../../service/server/sessions/lru-map.js";
 import { SEED, seedsOf } from "../harness/runner/depth.js";
 
 test("RingMap allows deletion during iteration", () => {

@@ -17,10 +17,10 @@ import {
   SnapshotChunks,
   Status,
 } from "../../service/internal.js";
-import { LruMap, Linked } from "../../service/server/lru-map.js";
+import { LruMap, Linked } from "../../service/server/sessions/lru-map.js";
 import { QueryHandler } from "../../service/server/queries.js";
 import { SLICE_WORK } from "../../runtime/scheduling/work.js";
-import { SessionQueue, WAKE_SLICE } from "../../service/server/session-queue.js";
+import { SessionQueue, WAKE_SLICE } from "../../service/server/sessions/session-queue.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";

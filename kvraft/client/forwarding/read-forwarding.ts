@@ -1,8 +1,8 @@
 // Read forwarding (a CPU's store-to-load forwarding), which keeps a popular key fast.
 //
 // A read waits for its Clerk's earlier writes of the key, and later writes wait for the read
-// (service/client/key-order.ts). So each pair of a write and a read would cost a disk sync. Instead, once a write waits
-// behind a waiting read:
+// (service/client/order/key-order.ts). So each pair of a write and a read would cost a disk sync. Instead, once a write
+// waits behind a waiting read:
 //
 // 1. One query, the *probe*, reads the key for all such reads. It waits for no sync, and cannot see their later writes.
 //    When it has its result, the later writes are sent. If it fails, each read is sent after its earlier

@@ -2,9 +2,9 @@
 // `order`, so that the Clerk's later writes of its key wait for the transaction.
 //
 // The client *holds* a request, and does not send it yet, while an earlier call of the Clerk on the same keys is in
-// flight (service/client/key-order.ts). The `Contender` hears of such waits. Two checks spare the log a commit that is
-// bound to fail: a read may have missed a write of this Clerk (contention/stale-reads.ts), or an earlier transaction
-// may change what a held commit has read (contention/held-commits.ts).
+// flight (service/client/order/key-order.ts). The `Contender` hears of such waits. Two checks spare the log a commit
+// that is bound to fail: a read may have missed a write of this Clerk (contention/stale-reads.ts), or an earlier
+// transaction may change what a held commit has read (contention/held-commits.ts).
 
 import type { Call, InternalCallOptions, Span as KeysAndPrefixes } from "../../../service/internal.js";
 import { isIncrementRefusal, OpAt, QueryKind, TransactionAt } from "../../commands.js";

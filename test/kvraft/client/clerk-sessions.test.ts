@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { ClosedError, makeClerk, SessionExpiredError, type Transaction } from "../../../kvraft/index.js";
 import type { ClientEnd } from "../../../labrpc/index.js";
-import { SESSION_IDLE_MS } from "../../../service/server/sessions.js";
+import { SESSION_IDLE_MS } from "../../../service/server/sessions/sessions.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import type { TappedCall } from "../../harness/sim/tapped-end.js";
 import { eventually, track } from "../../harness/waiting.js";

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { type Clerk, Clerks } from "../../../kvraft/internal.js";
 import { RemoteError } from "../../../labrpc/index.js";
-import { SESSION_IDLE_MS } from "../../../service/server/sessions.js";
+import { SESSION_IDLE_MS } from "../../../service/server/sessions/sessions.js";
 import { clerkStory, type ClerkWorld } from "../../harness/sim/clerk-story.js";
 import type { TappedCall } from "../../harness/sim/tapped-end.js";
 

@@ -4,8 +4,8 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
-import { KeyOrder } from "../../../service/client/key-order.js";
-import { type Positioned, PositionQueue } from "../../../service/client/position-queue.js";
+import { KeyOrder } from "../../../service/client/order/key-order.js";
+import { type Positioned, PositionQueue } from "../../../service/client/order/position-queue.js";
 import type { Call, Span } from "../../../service/internal.js";
 import { story } from "../../harness/sim/store-story.js";
 import { SEED } from "../../harness/runner/depth.js";

@@ -6,7 +6,11 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     name: "read-overtakes-own-write",
     bug: "a read does not wait for its client's earlier writes of the key",
     edits: [
-      ["service/client/key-order.ts", "this.#conflicts.findPendingCommand(name, isPrefix, position)", "undefined"],
+      [
+        "service/client/order/key-order.ts",
+        "this.#conflicts.findPendingCommand(name, isPrefix, position)",
+        "undefined",
+      ],
     ],
     scenario: "popular",
     sweep: 10,
@@ -14,7 +18,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "write-overtakes-own-read",
     bug: "a write does not wait for its client's earlier reads of the key",
-    edits: [["service/client/conflicts.ts", "this.#readsAndBlocked.find(name, isPrefix, position)", "undefined"]],
+    edits: [["service/client/order/conflicts.ts", "this.#readsAndBlocked.find(name, isPrefix, position)", "undefined"]],
     scenario: "popular",
     sweep: 10,
   },
@@ -103,7 +107,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-not-in-the-snapshot",
     bug: "a snapshot does not record the cluster version",
-    edits: [["service/server/session-chunks.ts", "...clusterTag(versions.cluster), ...fields", "...fields"]],
+    edits: [["service/server/sessions/session-chunks.ts", "...clusterTag(versions.cluster), ...fields", "...fields"]],
     sweep: 40,
   },
   {

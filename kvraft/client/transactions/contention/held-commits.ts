@@ -1,5 +1,5 @@
 // Cancels commits that are bound to fail, before they are sent. A commit is *held* while the Clerk has not sent it,
-// because it must wait for earlier calls on its keys (service/client/key-order.ts).
+// because it must wait for earlier calls on its keys (service/client/order/key-order.ts).
 
 import { getOrMake, KeyMap } from "../../../../runtime/index.js";
 import { endEarly, type Call } from "../../../../service/internal.js";

@@ -5,7 +5,7 @@
 // This file knows a call only by its *ticket*. A group of calls, such as a transaction, can have a ticket too. A `name`
 // is a key or a prefix.
 
-import { getOrMake, KeyMap } from "../../runtime/index.js";
+import { getOrMake, KeyMap } from "../../../runtime/index.js";
 import { PositionQueue } from "./position-queue.js";
 
 /** The part of a ticket (ticket.ts) that barriers use. A ticket may hold any number of barriers, and wait at one. */

@@ -1,4 +1,4 @@
-import { Heap } from "../../runtime/index.js";
+import { Heap } from "../../../runtime/index.js";
 
 /** An element of a `PositionQueue`. */
 export interface Positioned {

@@ -2,10 +2,10 @@
 // limited, so a client may have to queue (session-queue.ts). A small reserve beyond the limit keeps one user from
 // locking out the others (session-shares.ts).
 
-import type { Clock } from "../../runtime/index.js";
-import { EntryKind } from "../entries.js";
-import { LEAVE, OkReplyAt, Status, type Reply } from "../messages.js";
-import type { Proposer } from "./proposer.js";
+import type { Clock } from "../../../runtime/index.js";
+import { EntryKind } from "../../entries.js";
+import { LEAVE, OkReplyAt, Status, type Reply } from "../../messages.js";
+import type { Proposer } from "../proposer.js";
 import { SessionQueue } from "./session-queue.js";
 import { SessionShares } from "./session-shares.js";
 import type { Sessions } from "./sessions.js";

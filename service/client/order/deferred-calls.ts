@@ -2,8 +2,8 @@
 // wait. So they need no tickets, which record a call's keys, and are only listed here. They get their tickets when a
 // call arrives that might have to wait for them. Only that bookkeeping is *deferred*: the calls are sent at once.
 
-import { Queue } from "../../runtime/index.js";
-import type { Call } from "./call.js";
+import { Queue } from "../../../runtime/index.js";
+import type { Call } from "../call.js";
 import { Ticket } from "./ticket.js";
 
 /** The placeholder in `Call.ticket` of a deferred call. */

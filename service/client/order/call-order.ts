@@ -1,12 +1,12 @@
-// Gives each call of a client its position, and hands the call to its batcher (batcher.ts) once no earlier call holds
-// it back. Most calls pass at once. Two things can hold one back:
+// Gives each call of a client its position, and hands the call to its batcher (../batcher.ts) once no earlier call
+// holds it back. Most calls pass at once. Two things can hold one back:
 //
 // 1. A pending query with the option `goesFirst` (order-barrier.ts). The client checks this `barrier` first.
 // 2. An earlier call on the same key (key-order.ts), which `enter` checks.
 
-import type { BatcherPool } from "./batcher-pool.js";
-import type { InternalCallOptions } from "./call-options.js";
-import type { Call, Claim } from "./call.js";
+import type { BatcherPool } from "../batcher-pool.js";
+import type { InternalCallOptions } from "../call-options.js";
+import type { Call, Claim } from "../call.js";
 import { KeyOrder } from "./key-order.js";
 import { OrderBarrier } from "./order-barrier.js";
 

@@ -1,5 +1,5 @@
 // `Sessions` is the replicated state of a service: a state machine, such as the key/value store, together with the
-// client sessions that make its commands exactly-once. The apply loop (rsm.ts) passes it every committed entry.
+// client sessions that make its commands exactly-once. The apply loop (../rsm.ts) passes it every committed entry.
 //
 // This file only hands each entry to the part that it is for. A client's request goes on to batch-applier.ts.
 //
@@ -8,21 +8,21 @@
 //     batch-applier.ts      applies a client's commands, within bounds on time and bytes
 //     versions-in-force.ts  switches all servers to new behaviour at the same log index
 //     snapshotter.ts        saves and restores all of the above
-//     ../old/               replays old logs and snapshots
+//     ../../old/            replays old logs and snapshots
 //
 // Two version numbers say how an entry is applied. The *cluster version* covers kvraft's own entries and snapshots. The
 // *state machine version*, whose published name is `rules`, covers the state machine's commands.
 
-import { Internal, InvariantError, runToEnd, type Steps } from "../../runtime/index.js";
-import { BundleEntryAt, CompareEntryAt, EndEntryAt, EntryKind, OpenEntryAt, PlainEntryAt } from "../entries.js";
-import type { Batch, Entry } from "../entries.js";
-import type { ResultEncoder } from "../lost-results.js";
-import { CompatibleSessionTable, inCurrentFormat, PLAIN_FORMAT, type OldFormat } from "../old/format-1.js";
-import { followsOldRule } from "../old/rules.js";
-import type { SnapshotChunks } from "../snapshot-chunks.js";
-import { decodeLimits, NO_LIMITS } from "../state-machine.js";
-import type { ApplyContext, LogPosition, Replicated, StateLimits, StateMachine } from "../state-machine.js";
-import { CLUSTER_VERSION, FIRST_RULES, MIN_SERVING_VERSION } from "../versions.js";
+import { Internal, InvariantError, runToEnd, type Steps } from "../../../runtime/index.js";
+import { BundleEntryAt, CompareEntryAt, EndEntryAt, EntryKind, OpenEntryAt, PlainEntryAt } from "../../entries.js";
+import type { Batch, Entry } from "../../entries.js";
+import type { ResultEncoder } from "../../lost-results.js";
+import { CompatibleSessionTable, inCurrentFormat, PLAIN_FORMAT, type OldFormat } from "../../old/format-1.js";
+import { followsOldRule } from "../../old/rules.js";
+import type { SnapshotChunks } from "../../snapshot-chunks.js";
+import { decodeLimits, NO_LIMITS } from "../../state-machine.js";
+import type { ApplyContext, LogPosition, Replicated, StateLimits, StateMachine } from "../../state-machine.js";
+import { CLUSTER_VERSION, FIRST_RULES, MIN_SERVING_VERSION } from "../../versions.js";
 import { BatchApplier, ResultBudget } from "./batch-applier.js";
 import type { Session } from "./dedup.js";
 import { Outcome, type Results } from "./entry-results.js";
@@ -96,7 +96,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     const entry = inCurrentFormat(written, this.#versions.machineVersion, this.#oldFormat);
     const context = { index, term, rules: this.#versions.machineVersion, limits: this.#settings.limits };
 
-    // An entry is an array that begins with its kind (../entries.ts).
+    // An entry is an array that begins with its kind (../../entries.ts).
     switch (entry[0]) {
       // One request of a client, or several that share an entry.
       case EntryKind.batch: {

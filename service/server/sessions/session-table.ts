@@ -6,7 +6,7 @@
 // Both evict in LRU order. The table is replicated state, and all servers must evict the same sessions. So it changes
 // only as the log is applied, and every time here is a *log time*, which leaders write into the log.
 
-import { bytesOf, type Result } from "../results.js";
+import { bytesOf, type Result } from "../../results.js";
 import { isAdmitted, Session } from "./dedup.js";
 import { Linked, LruMap } from "./lru-map.js";
 

@@ -1,4 +1,4 @@
-import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../../runtime/index.js";
 
 /** How often the first waiting client checks whether a session has become idle. */
 const POLL_INTERVAL_MS = 250;

@@ -3,18 +3,18 @@
 //
 // One entry can hold thousands of commands, so this file bounds two of its costs:
 //
-// - Time. The server must keep sending heartbeats, so it applies the log in *time slices* (apply-slices.ts). Applying
-//   is a generator (`Steps`), and each `yield` lets the event loop run. A pause changes no result, so servers may pause
-//   at different points. A state machine opts in by having `stepsOf`, which returns a generator for a long command, and
-//   undefined for one that is quick enough for a plain `apply`.
+// - Time. The server must keep sending heartbeats, so it applies the log in *time slices* (../apply-slices.ts).
+//   Applying is a generator (`Steps`), and each `yield` lets the event loop run. A pause changes no result, so servers
+//   may pause at different points. A state machine opts in by having `stepsOf`, which returns a generator for a long
+//   command, and undefined for one that is quick enough for a plain `apply`.
 // - Bytes. A small command can have a large result, so a batch ends early once its results fill a reply, and its client
 //   sends the rest again. That does change the state, so all servers must stop at the same command.
 
-import { charge, Internal, mustPause, type Steps } from "../../runtime/index.js";
-import { BatchAt, type Batch } from "../entries.js";
-import { ResultEncoder } from "../lost-results.js";
-import { MAX_REPLY_BYTES, type Result } from "../results.js";
-import type { ApplyContext, StateMachine } from "../state-machine.js";
+import { charge, Internal, mustPause, type Steps } from "../../../runtime/index.js";
+import { BatchAt, type Batch } from "../../entries.js";
+import { ResultEncoder } from "../../lost-results.js";
+import { MAX_REPLY_BYTES, type Result } from "../../results.js";
+import type { ApplyContext, StateMachine } from "../../state-machine.js";
 import { dedup } from "./dedup.js";
 import { Outcome, type Results } from "./entry-results.js";
 import type { SessionTable } from "./session-table.js";

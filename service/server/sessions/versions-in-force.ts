@@ -2,17 +2,17 @@
 //
 // During a rolling upgrade, servers of two releases apply the same log, and must reach the same state. So new behaviour
 // begins at a *version entry* in the log, and not when a server restarts. The leader proposes that entry once all
-// servers support it (upgrader.ts).
+// servers support it (../upgrader.ts).
 //
 // - The *cluster version* says which entries and snapshot fields kvraft itself may write.
 // - The state *machine version* says how the state machine applies commands. Its published and stored name is `rules`.
 //
 // Neither ever decreases. A server that meets a version that it does not support stops, because it would diverge.
 
-import { Internal, InvariantError, type Steps } from "../../runtime/index.js";
-import { splitClusterTag } from "../entries.js";
-import type { StateMachine } from "../state-machine.js";
-import { FIRST_CLUSTER_VERSION, type Versions } from "../versions.js";
+import { Internal, InvariantError, type Steps } from "../../../runtime/index.js";
+import { splitClusterTag } from "../../entries.js";
+import type { StateMachine } from "../../state-machine.js";
+import { FIRST_CLUSTER_VERSION, type Versions } from "../../versions.js";
 
 /** The machine version of a log that has no version entry yet. */
 export const UNVERSIONED = 0;

@@ -21,9 +21,9 @@
 // Each call or claim has a *ticket*, with which it holds *barriers* on its keys, like locks. conflicts.ts keeps the
 // barriers, and finds the one at which a later call must wait.
 
-import { Internal, KeyMap } from "../../runtime/index.js";
+import { Internal, KeyMap } from "../../../runtime/index.js";
 import { stopWaiting, unhold, waitAt, type Barrier } from "./barriers.js";
-import type { Call, Claim, Span } from "./call.js";
+import type { Call, Claim, Span } from "../call.js";
 import { AS_KEY, AS_PREFIX, Conflicts, NO_KEYS } from "./conflicts.js";
 import { DEFERRED, DeferredCalls } from "./deferred-calls.js";
 import { Ticket } from "./ticket.js";
@@ -114,7 +114,7 @@ export class KeyOrder {
   }
 
   /**
-   * Reserves `position` for an operation of several calls. `Claim` in call.ts describes the methods of the
+   * Reserves `position` for an operation of several calls. `Claim` in ../call.ts describes the methods of the
    * result. `onBlocking` is called whenever a later call has to wait for the claim. When the claim lets go of its keys,
    * `send` gets the calls that it was blocking.
    */

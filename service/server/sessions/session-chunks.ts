@@ -4,11 +4,11 @@
 //
 // The sessions are copied when the snapshot begins, and encoded lazily.
 
-import { decodePooled, encode } from "../../runtime/index.js";
-import { clusterTag, splitClusterTag } from "../entries.js";
-import type { Result } from "../results.js";
-import type { WrittenLimits } from "../state-machine.js";
-import type { Versions } from "../versions.js";
+import { decodePooled, encode } from "../../../runtime/index.js";
+import { clusterTag, splitClusterTag } from "../../entries.js";
+import type { Result } from "../../results.js";
+import type { WrittenLimits } from "../../state-machine.js";
+import type { Versions } from "../../versions.js";
 import type { TrackedSession } from "./session-table.js";
 
 /** Maximum sessions in one snapshot chunk. */

@@ -1,5 +1,5 @@
 import type { Holder, Link } from "./barriers.js";
-import type { Call } from "./call.js";
+import type { Call } from "../call.js";
 
 /**
  * The ordering state (key-order.ts) of one call, or of one claim, which is an operation of several calls. It records

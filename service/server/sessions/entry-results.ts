@@ -1,6 +1,6 @@
-// What applying a log entry returns. On the leader, proposer.ts turns it into the reply to the client.
+// What applying a log entry returns. On the leader, ../proposer.ts turns it into the reply to the client.
 
-import type { Result } from "../results.js";
+import type { Result } from "../../results.js";
 
 /**
  * The result of a log entry, which depends on its kind:

@@ -4,12 +4,12 @@
 // versions, the settings, the sessions and the state machine. Without the sessions, a restored server would take a
 // retry for a new command, and apply it again. session-chunks.ts has the format.
 
-import { Internal, isBytes } from "../../runtime/index.js";
-import { checkIsChunkList, type SnapshotChunks } from "../snapshot-chunks.js";
-import { takeHeaderAndSessions } from "../snapshot-header.js";
-import { decodeLimits, encodeLimits, type StateLimits, type StateMachine } from "../state-machine.js";
+import { Internal, isBytes } from "../../../runtime/index.js";
+import { checkIsChunkList, type SnapshotChunks } from "../../snapshot-chunks.js";
+import { takeHeaderAndSessions } from "../../snapshot-header.js";
+import { decodeLimits, encodeLimits, type StateLimits, type StateMachine } from "../../state-machine.js";
 import { Session } from "./dedup.js";
-import { openOldSnapshot, type OldFormat } from "../old/format-1.js";
+import { openOldSnapshot, type OldFormat } from "../../old/format-1.js";
 import { openSnapshot, snapshotChunksOf, type OpenedSnapshot, type SessionRow } from "./session-chunks.js";
 import type { SessionTable } from "./session-table.js";
 import type { VersionsInForce } from "./versions-in-force.js";

@@ -2,7 +2,7 @@
 // `maxSessions`, when other users have taken them all. registrar.ts asks `mayUseReserve`. The replicated state does not
 // know the user of a session, so the leader notes it when the session is opened or used.
 
-import { fitsReserve, Shares, type Clock } from "../../runtime/index.js";
+import { fitsReserve, Shares, type Clock } from "../../../runtime/index.js";
 
 /** The sessions that have ended are looked for at most this often, because that visits all of them. */
 const PRUNE_INTERVAL_MS = 1000;

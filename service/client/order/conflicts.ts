@@ -17,9 +17,9 @@
 // In the lookups, `name` is a key, or a prefix if `isPrefix` is true. Only holders before `position`
 // count. `isIncrement` says that the later command only increments the key, and so may skip the twins.
 
-import { Internal } from "../../runtime/index.js";
+import { Internal } from "../../../runtime/index.js";
 import { Barriers, type Barrier, type LinkList } from "./barriers.js";
-import type { Call } from "./call.js";
+import type { Call } from "../call.js";
 import type { Ticket } from "./ticket.js";
 
 export const NO_KEYS: readonly string[] = [];

@@ -1,5 +1,5 @@
-import { Queue } from "../../runtime/index.js";
-import type { Call } from "./call.js";
+import { Queue } from "../../../runtime/index.js";
+import type { Call } from "../call.js";
 
 const NONE: readonly Call[] = [];
 

@@ -29,7 +29,7 @@
 //
 // batch-applier.ts then passes each "new" command to the state machine, such as kvraft/store/kv-store.ts.
 
-import type { Result } from "../results.js";
+import type { Result } from "../../results.js";
 
 // ---- step 1: which client? ------------------------------------------------------------------------------------------
 
@@ -127,7 +127,7 @@ export class Session {
    *
    * One request's results are enough, because a logged request begins at the oldest command whose reply the client
    * still awaits. If the client has several requests in flight, the leader pads each with placeholders, so that it
-   * begins there (sequencer.ts).
+   * begins there (../sequencer.ts).
    */
   record(firstSeq: number, results: readonly Result[]): boolean {
     // A request without a new number is a late copy. It must neither lower `lastSeq` nor replace newer results.
