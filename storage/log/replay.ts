@@ -56,19 +56,19 @@ export function scanSegment(
   let syncedEnd = 0;
   let tail: string | null = null;
   while (end < bytes.length && tail === null) {
-    const frame = decodeFrame(bytes, end, salt, checksum);
-    if (typeof frame === "string") {
+    const frameOrProblem = decodeFrame(bytes, end, salt, checksum);
+    if (typeof frameOrProblem === "string") {
       if (frames.length > 0 && isZeros(bytes, end)) break;
       // A segment gets its final name only after its first record is durable, so that record cannot be torn.
-      if (frames.length === 0) throw new CorruptLogError(file, end, frame);
+      if (frames.length === 0) throw new CorruptLogError(file, end, frameOrProblem);
       const proof = findProofOfDamage(bytes, end, salt, checksum);
       if (proof >= 0) {
-        throw new CorruptLogError(file, end, `${frame}, but the record at byte ${proof} was written later`);
+        throw new CorruptLogError(file, end, `${frameOrProblem}, but the record at byte ${proof} was written later`);
       }
-      tail = frame;
+      tail = frameOrProblem;
     } else {
-      frames.push({ offset: end, payload: frame.payload });
-      ({ end, syncedEnd } = frame);
+      frames.push({ offset: end, payload: frameOrProblem.payload });
+      ({ end, syncedEnd } = frameOrProblem);
       if (frames.length % RECORDS_PER_HEAP_CHECK === 0) checkHeap?.();
     }
   }

@@ -187,7 +187,7 @@ export class LeaseKeepAlive implements Lease {
   #expiresAt = 0;
   #renewTimer: TimerHandle | undefined;
   #expiryTimer: TimerHandle | undefined;
-  /** Whether the lease has been revoked or is being revoked. That can happen before or after it is lost. */
+  /** Whether the lease has been revoked or is being revoked. */
   #isReleased = false;
   /** Whether the function that was passed to `protect` is running. */
   #isRunningWork = false;
@@ -260,6 +260,7 @@ export class LeaseKeepAlive implements Lease {
     return this.#store.leases.now() >= this.#expiresAt && !this.#isKeptByStore;
   }
 
+  /** Whether the store runs in this process and is working. Such a store expires no lease that this clerk renews. */
   get #isKeptByStore(): boolean {
     return this.#store.leases.areKeptByStore?.() === true;
   }
