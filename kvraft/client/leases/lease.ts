@@ -171,7 +171,14 @@ type LeaseState = "unconfirmed" | "held" | "lost";
  * Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers.
  *
  * The creator calls `begin` and then `confirm`, and hands the lease to its *owner*: the program that asked for the
- * lease or the lock. The clerk's `RenewedLeases` calls `onResume`, `onSkip`, `lose`, `close` and `abandon`.
+ * lease or the lock. All three ways to end a lease stop its keep-alives:
+ *
+ *     method   aborts `signal`  revokes the lease on the servers
+ *     release  no               now
+ *     lose     yes              not yet; `release` or the closing clerk will
+ *     abandon  yes              only when the function of `protect` returns; until then the TTL runs down
+ *
+ * `onClerkClose` and `releaseAfterWork` choose among those, by whether that function is running.
  */
 export class LeaseKeepAlive implements Lease {
   readonly id: number;
@@ -214,7 +221,7 @@ export class LeaseKeepAlive implements Lease {
    * was suspended.
    */
   #checkExpiry(): void {
-    if (this.#state === "held" && !this.#isReleased && this.#mayHaveExpired) this.#giveUp();
+    if (this.#state === "held" && !this.#isReleased && this.#mayHaveExpired) this.lose();
   }
 
   /** Creates the lease on the servers by calling `grant`, and starts the keep-alives. */
@@ -288,7 +295,7 @@ export class LeaseKeepAlive implements Lease {
     if (this.#expiryTimer !== undefined) clock.clearTimeout(this.#expiryTimer);
     const onTimer = (): void => {
       // If the store fails later, the next keep-alive notices that.
-      if (!this.#isKeptByStore) this.#giveUp();
+      if (!this.#isKeptByStore) this.lose();
     };
     this.#expiryTimer = clock.setTimeout(onTimer, this.#expiresAt - this.#store.leases.now());
   }
@@ -306,7 +313,7 @@ export class LeaseKeepAlive implements Lease {
     // A TTL of 0 means that the lease has ended on the servers. And after a process pause, the reply can be handled
     // before the overdue expiry timer. The owner must still learn of the loss.
     if (renewedMs === 0 || (this.#state === "held" && this.#mayHaveExpired)) {
-      this.#giveUp();
+      this.lose();
     } else if (renewedMs === null) {
       this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
     } else {
@@ -318,7 +325,7 @@ export class LeaseKeepAlive implements Lease {
   onResume(): void {
     // If the grant is still in flight, its reply sets the timers.
     if (this.#state === "lost" || !this.#hasBegunRenewing) return;
-    if (this.#state === "held" && this.#mayHaveExpired) return this.#giveUp();
+    if (this.#state === "held" && this.#mayHaveExpired) return this.lose();
     if (this.#state === "held") this.#armExpiryTimer();
     this.#scheduleRenewal(this.#store.leases.now());
   }
@@ -331,13 +338,7 @@ export class LeaseKeepAlive implements Lease {
     if (this.#hasBegunRenewing) void this.#renew();
   }
 
-  /** Called when the store has been restored from a backup, which may lack this lease. */
   lose(): void {
-    this.#giveUp();
-  }
-
-  /** Stops the keep-alives and tells the owner. It does not revoke the lease, which is left to `release`. */
-  #giveUp(): void {
     this.#store.leases.stopMonitoring(this);
     this.#clearTimers();
     this.#state = "lost";
@@ -379,13 +380,13 @@ export class LeaseKeepAlive implements Lease {
     return this.isClerkClosed && this.#isRunningWork;
   }
 
-  /** Called when the clerk closes. Revokes the lease, and tells the owner through `signal`. */
-  close(): void {
+  /** Revokes the lease, and tells the owner through `signal`. */
+  onClerkClose(): void {
     const wasClosed = this.isClerkClosed;
     this.isClerkClosed = true;
     if (!this.isDraining) {
       // The owner hears of it first, so that its last write precedes the revoke.
-      this.#giveUp();
+      this.lose();
       void this.release();
       return;
     }
@@ -411,7 +412,7 @@ export class LeaseKeepAlive implements Lease {
     this.#isAbandoned = true;
     const mustOutlastStore = this.#state === "held" && this.#isKeptByStore;
     if (mustOutlastStore) this.#options.outlastStore?.().catch(ignoreExpected);
-    this.#giveUp();
+    this.lose();
     this.#store.leases.delete(this);
   }
 
