@@ -1,7 +1,7 @@
 // The passes over all leases by which a leader sets their deadlines: when its term begins, and when it finds more time
 // without a leader (downtime). A store may have millions of leases, so term-expiry.ts runs each pass in slices.
 //
-// The store keeps leases in two places. `ttls` packs the TTLs of single keys into pages, and orders them by their end
+// The store keeps leases in two places. `packed` has the TTLs of single keys in pages, and orders them by their end
 // itself. `objects` has all other leases, whose deadlines the leader must set one by one.
 
 import type { Int64 } from "../etcd-commands.js";
@@ -30,7 +30,7 @@ export class DeadlineScans {
    *
    * A TTL that has come from another Raft group may start in this group's future (`LeaderTime.startsInFuture`). The
    * pass adds such leases to `renewals`, because a logged renewal gives a lease a new start, on the lease clock. The
-   * caller has already found those that are in `ttls`.
+   * caller has already found those that are in `packed`.
    */
   *inherit(time: LeaderTime, ttlsStartingInFuture: Iterable<Granted>, renewals: Set<Int64>): Scan {
     for (const lease of this.#options.leases().table.objects.slice()) {
@@ -67,7 +67,7 @@ export class DeadlineScans {
    * may have lost more time than others.
    */
   *#reorderTtls(): Scan {
-    for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
+    for (const _ of this.#options.leases().packed.reorder()) yield PAGE_LEASES;
   }
 
   /**

@@ -64,7 +64,7 @@ export class LeaderTime {
 
   /** Records the result of counting downtime. The store's queue of TTLs needs it too, to compute when each ends. */
   #setWallOffset(wallOffset: ConfirmedTime | undefined): void {
-    this.#leases.ttls.confirmedDowntime = wallOffset;
+    this.#leases.packed.confirmedDowntime = wallOffset;
     this.wallOffset = wallOffset;
   }
 

@@ -66,11 +66,11 @@ export class TermExpiry {
   readonly term: number;
   /**
    * The deadline of each lease, on the monotonic clock. `deadlines.ending` has the leases whose expiry has been
-   * proposed. The store queues the TTLs of keys itself (`ttls`), by the TTL clock, and `#ttlOrigin` converts those
+   * proposed. The store queues the TTLs of keys itself (`packed`), by the TTL clock, and `#ttlOrigin` converts those
    * times.
    */
   readonly deadlines = new Deadlines(
-    () => this.#options.leases().ttls,
+    () => this.#options.leases().packed,
     () => this.#ttlOrigin,
   );
   readonly #options: LeaseExpiryOptions;
@@ -174,7 +174,7 @@ export class TermExpiry {
     this.#time = time;
 
     // This selects only the TTLs that start after the given reading. Normally there are none; see `DeadlineScans`.
-    const ttlsStartingInFuture = leases.ttls.all(time.ttlClockAtStart);
+    const ttlsStartingInFuture = leases.packed.all(time.ttlClockAtStart);
     this.#runScan(this.#scans.inherit(time, ttlsStartingInFuture, this.#renewals));
   }
 

@@ -16,7 +16,7 @@ export function writtenKeysIn(buffer: WriteBuffer, span: Span): WrittenKey[] {
   const [prefix, from, to] = span.map(toByteString) as [string, string, string];
   const isInSpan = (bytes: string): boolean => bytes.startsWith(prefix) && bytes >= from && (to === "" || bytes < to);
   const keys = [...buffer.keys()].filter((key) => isInSpan(toByteString(key)));
-  return keys.map((key) => [key, buffer.deciding(key)]);
+  return keys.map((key) => [key, buffer.netWritesOf(key)]);
 }
 
 /**

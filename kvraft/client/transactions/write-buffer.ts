@@ -1,6 +1,6 @@
 // Buffers the writes of one attempt of a transaction (transaction.ts), and computes a key's value after those writes.
 //
-// A write's *position* is its index in the list that the commit sends. A key's *deciding writes* are a short list that
+// A write's *position* is its index in the list that the commit sends. A key's *net writes* are a short list that
 // leads to the same value as all its buffered writes. For example, after
 //
 //     increment by 1, put "5", increment by 2, increment by 3
@@ -28,7 +28,7 @@ interface KeyWrites {
   /** The position of the key's last write. */
   readonly lastPosition: number;
   /** The key's last put or delete, if it has one, followed by the later increments, which are added up. */
-  readonly deciding: readonly Write[];
+  readonly netWrites: readonly Write[];
 }
 
 export class WriteBuffer {
@@ -62,9 +62,9 @@ export class WriteBuffer {
     const replacesEarlier =
       earlier !== undefined && !isIncrement(write) && !isIncrement(this.all[earlier.lastPosition]);
     const position = replacesEarlier ? earlier.lastPosition : this.all.length;
-    const deciding = isIncrement(write) ? withIncrement(earlier?.deciding ?? [], write) : [write];
+    const netWrites = isIncrement(write) ? withIncrement(earlier?.netWrites ?? [], write) : [write];
 
-    this.#byKey.set(key, { lastPosition: position, deciding });
+    this.#byKey.set(key, { lastPosition: position, netWrites });
     this.all[position] = write;
   }
 
@@ -75,15 +75,15 @@ export class WriteBuffer {
 
   /** Returns a key's last write. A range delete counts as a delete of the key. */
   lastOf(key: string): Write | undefined {
-    return this.deciding(key).at(-1);
+    return this.netWritesOf(key).at(-1);
   }
 
   /**
-   * Returns a key's deciding writes, with a range delete as a delete of the key. Later writes do not change the
+   * Returns a key's net writes, with a range delete as a delete of the key. Later writes do not change the
    * returned list.
    */
-  deciding(key: string): readonly Write[] {
-    const writes = this.#writesOf(key)?.deciding ?? [];
+  netWritesOf(key: string): readonly Write[] {
+    const writes = this.#writesOf(key)?.netWrites ?? [];
     // The delete goes first, so that increments after it start from an absent key. A later put just overrides it.
     return this.#deletedAt(key) === NOT_DELETED ? writes : [[OpKind.delete, key], ...writes];
   }
@@ -106,7 +106,7 @@ export class WriteBuffer {
 }
 
 /**
- * Appends an increment to a key's deciding writes. Two increments in a row are merged, if their sum is a safe integer.
+ * Appends an increment to a key's net writes. Two increments in a row are merged, if their sum is a safe integer.
  */
 function withIncrement(writes: readonly Write[], increment: IncrementStep): readonly Write[] {
   const last = writes.at(-1);

@@ -181,7 +181,7 @@ export class RestoredState {
       case ChunkKind.ttlPage:
         this.#expectPages();
         this.#hasTtlPages = true;
-        return keyspace.leases.ttls.restorePage(chunk[PAGE_AT]);
+        return keyspace.leases.packed.restorePage(chunk[PAGE_AT]);
       case ChunkKind.itemPage:
         this.#expectPages();
         this.#hasItemPages = true;

@@ -140,7 +140,7 @@ test("the work of a transaction grows with its steps, and not with their square"
   expect([...dryOpsOf(steps)].length).toBeLessThanOrEqual(2 * steps.length);
   const buffer = new WriteBuffer();
   for (let i = 0; i < 5000; i++) buffer.add([INCREMENT_STEP, "id", 1, null, null]);
-  expect([buffer.deciding("id").length, valueAfter(buffer.deciding("id"), "7")]).toEqual([1, "5007"]);
+  expect([buffer.netWritesOf("id").length, valueAfter(buffer.netWritesOf("id"), "7")]).toEqual([1, "5007"]);
 });
 
 describe("among other calls", () => {

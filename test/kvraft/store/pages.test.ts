@@ -146,7 +146,7 @@ describe("snapshots", () => {
     copy.onRules(4);
     store.collectAll();
     const factsOf = (each: KvStore) => ({
-      counts: [each.bytes, each.heapBytes, each.leases.ttlClock.leaseCount, each.leases.ttls.nextEndMs],
+      counts: [each.bytes, each.heapBytes, each.leases.ttlClock.leaseCount, each.leases.packed.nextEndMs],
       keys: leaseRowsOf(each).map(([id]) => keysOfLease(each.leases.get(id))),
       queue: each.queues.keysOf("locks/5/"),
       digest: digestOf(each),
