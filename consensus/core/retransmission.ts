@@ -46,7 +46,7 @@ export function isOverdue(leader: Leader, follower: Progress): boolean {
 
 /** Records a resend, and backs off. Call it before the overdue requests are abandoned. */
 export function onOverdue(leader: Leader, follower: Progress): void {
-  follower.overdueAt = leader.now;
+  follower.resentAt = leader.now;
   if (!mayBeSlow(leader, follower)) return;
   follower.resendBackoff = Math.min(Math.max(1, 2 * follower.resendBackoff), MAX_BACKOFF);
 }
