@@ -25,9 +25,9 @@ export const PLAIN_FORMAT: OldFormat<never> = {
   snapshot: (chunk) => ({ sessions: [], parts: [chunk] }),
 };
 
-/** Returns an entry of the log in the current format. `machineVersion` is the machine version before it. */
-export function inCurrentFormat<C>(stored: Entry<C>, machineVersion: number, format: OldFormat<C>): Entry<C> {
-  const isOld = machineVersion === UNVERSIONED && !isVersionEntry(stored);
+/** Returns an entry of the log in the current format. `rules` is the state machine's version before it. */
+export function inCurrentFormat<C>(stored: Entry<C>, rules: number, format: OldFormat<C>): Entry<C> {
+  const isOld = rules === UNVERSIONED && !isVersionEntry(stored);
   return isOld ? format.entry(stored) : stored;
 }
 
@@ -71,7 +71,7 @@ export class CompatibleSessionTable extends SessionTable {
   }
 
   override open(id: number, token: string, maxSessions: number, timeMs: number): boolean {
-    if (this.#versions.machineVersion !== UNVERSIONED) return super.open(id, token, maxSessions, timeMs);
+    if (this.#versions.rules !== UNVERSIONED) return super.open(id, token, maxSessions, timeMs);
 
     this.add(new Session(id, token, /* lastSeq */ 0, /* results */ []), timeMs);
     this.#closeOldestSessions(maxSessions);
@@ -79,7 +79,7 @@ export class CompatibleSessionTable extends SessionTable {
   }
 
   protected override freeResults(): void {
-    if (this.#versions.machineVersion !== UNVERSIONED) return super.freeResults();
+    if (this.#versions.rules !== UNVERSIONED) return super.freeResults();
 
     this.#closeOldestSessions(/* maxSessions */ Infinity);
   }

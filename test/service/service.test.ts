@@ -177,7 +177,7 @@ describe("state machine versions", () => {
 
 test("cached results are evicted in LRU order beyond the byte limit, except the newest", () => {
   const machine = { apply: (text: string) => text, query: () => null, snapshot: () => [], restore: () => {} };
-  const sessions = new Sessions<string, string>(machine, { maxAnswerBytes: 100 });
+  const sessions = new Sessions<string, string>(machine, { maxResultBytes: 100 });
   let index = 0;
   const apply = (entry: Entry<string>): unknown => sessions.apply(entry, { index: ++index, term: 1 });
   apply([EntryKind.rules, 1]);

@@ -102,13 +102,13 @@ export class BatchApplier<C, R> {
  * batches of an entry may get no results at all. The leader then proposes them again.
  */
 export class ResultBudget {
-  readonly #isBounded: boolean;
+  readonly #isUnbounded: boolean;
   /** The bytes of the results of all the entry's batches so far. */
   #bytes = 0;
   #stopAtBytes = Infinity;
 
-  constructor(isBounded: boolean) {
-    this.#isBounded = isBounded;
+  constructor(isUnbounded: boolean) {
+    this.#isUnbounded = isUnbounded;
   }
 
   get isSpent(): boolean {
@@ -116,7 +116,8 @@ export class ResultBudget {
   }
 
   beginBatch(): void {
-    if (this.#isBounded) this.#stopAtBytes = Math.min(this.#bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES);
+    if (this.#isUnbounded) return;
+    this.#stopAtBytes = Math.min(this.#bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES);
   }
 
   /** Counts an encoded result. A number or null is too small to count. */

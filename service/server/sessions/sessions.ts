@@ -10,8 +10,8 @@
 //     snapshotter.ts        saves and restores all of the above
 //     ../../old/            replays old logs and snapshots
 //
-// Two version numbers say how an entry is applied. The *cluster version* covers kvraft's own entries and snapshots. The
-// *state machine version*, whose published name is `rules`, covers the state machine's commands.
+// Two version numbers say how an entry is applied. The *cluster version* covers kvraft's own entries and snapshots.
+// `rules`, the state machine's version, covers its commands.
 
 import { Internal, InvariantError, runToEnd, type Steps } from "../../../runtime/index.js";
 import { BundleEntryAt, CompareEntryAt, EndEntryAt, EntryKind, OpenEntryAt, PlainEntryAt } from "../../entries.js";
@@ -40,11 +40,8 @@ export interface SessionsOptions<C> {
   readonly newestClusterVersion?: number;
   /** Converts the entries and snapshots of data format 1. */
   readonly old?: OldFormat<C>;
-  /**
-   * Maximum bytes of cached command results ("answers"). Numeric results are not counted. Beyond it, results are
-   * evicted in LRU order.
-   */
-  readonly maxAnswerBytes?: number;
+  /** Maximum bytes of cached command results, not counting numbers. Beyond it, results are evicted in LRU order. */
+  readonly maxResultBytes?: number;
   /** A session that has been idle for this long may be evicted for a new one. */
   readonly idleMs?: number;
 }
@@ -72,7 +69,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
     const idleMs = options.idleMs ?? SESSION_IDLE_MS;
-    const maxResultBytes = options.maxAnswerBytes ?? DEFAULT_MAX_RESULT_BYTES;
+    const maxResultBytes = options.maxResultBytes ?? DEFAULT_MAX_RESULT_BYTES;
     const { newestClusterVersion = CLUSTER_VERSION, newestRules = FIRST_RULES } = options;
     const versions = new VersionsInForce(machine, { cluster: newestClusterVersion, rules: newestRules });
     const table = new CompatibleSessionTable({ idleMs, maxResultBytes }, versions);
@@ -93,8 +90,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** @internal Like `apply`, but as a generator, which yields wherever the caller may pause for the event loop. */
   *[Internal.applyInSteps](written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
-    const entry = inCurrentFormat(written, this.#versions.machineVersion, this.#oldFormat);
-    const context = { index, term, rules: this.#versions.machineVersion, limits: this.#settings.limits };
+    const entry = inCurrentFormat(written, this.#versions.rules, this.#oldFormat);
+    const context = { index, term, rules: this.#versions.rules, limits: this.#settings.limits };
 
     // An entry is an array that begins with its kind (../../entries.ts).
     switch (entry[0]) {
@@ -149,7 +146,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   #applyBatches(batches: readonly Batch<C>[], context: ApplyContext): Steps<Results[]> {
-    const budget = new ResultBudget(!followsOldRule(this.#versions.clusterVersion, "unboundedResults"));
+    const budget = new ResultBudget(followsOldRule(this.#versions.clusterVersion, "unboundedResults"));
     return this.#batchApplier.apply(batches, context, this.#settings.timeMs, budget);
   }
 
@@ -213,7 +210,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** The state machine version that applies to the next entry. It is 0 for a log without a version entry. */
   get rules(): number {
-    return this.#versions.machineVersion;
+    return this.#versions.rules;
   }
 
   get clusterVersion(): number {
@@ -244,8 +241,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#batchApplier.commandsSinceSnapshot;
   }
 
-  /** @internal Why results could not be encoded. It is not replicated. */
-  get lostResults(): Pick<ResultEncoder, "explain"> {
+  /** @internal It knows why results could not be encoded, which is not replicated. */
+  get resultEncoder(): Pick<ResultEncoder, "explain"> {
     return this.#batchApplier.encoder;
   }
 }

@@ -5,7 +5,7 @@
 // servers support it (../upgrader.ts).
 //
 // - The *cluster version* says which entries and snapshot fields kvraft itself may write.
-// - The state *machine version* says how the state machine applies commands. Its published and stored name is `rules`.
+// - `rules` is the state machine's version, and says how that machine applies commands.
 //
 // Neither ever decreases. A server that meets a version that it does not support stops, because it would diverge.
 
@@ -23,7 +23,7 @@ export class VersionsInForce {
   readonly #stateMachine: StateMachine<never, unknown>;
   readonly #newest: Versions;
   #clusterVersion = FIRST_CLUSTER_VERSION;
-  #machineVersion = UNVERSIONED;
+  #rules = UNVERSIONED;
 
   /** `newest` has the highest versions that this server and the program's state machine support. */
   constructor(stateMachine: StateMachine<never, unknown>, newest: Versions) {
@@ -36,13 +36,13 @@ export class VersionsInForce {
     return this.#clusterVersion;
   }
 
-  get machineVersion(): number {
-    return this.#machineVersion;
+  get rules(): number {
+    return this.#rules;
   }
 
   /** Both versions, as a snapshot stores them. */
   get stored(): Versions {
-    return { cluster: this.#clusterVersion, rules: this.#machineVersion };
+    return { cluster: this.#clusterVersion, rules: this.#rules };
   }
 
   /** Applies the version entry at log index `index`. */
@@ -51,11 +51,11 @@ export class VersionsInForce {
     this.checkSupported(wanted, `entry ${index}`);
     const next = {
       cluster: Math.max(this.#clusterVersion, wanted.cluster),
-      rules: Math.max(this.#machineVersion, wanted.rules),
+      rules: Math.max(this.#rules, wanted.rules),
     };
 
     // The state machine may have to convert its data first. That can take long, so it may pause for the event loop.
-    const conversion = this.#stateMachine[Internal.prepareRules]?.(this.#machineVersionOf(next));
+    const conversion = this.#stateMachine[Internal.prepareRules]?.(this.#rulesOf(next));
     if (conversion) yield* conversion;
     this.adopt(next);
   }
@@ -63,9 +63,9 @@ export class VersionsInForce {
   /** Puts the versions of an entry or a snapshot into force, and tells the state machine. */
   adopt(versions: Versions): void {
     this.#clusterVersion = versions.cluster;
-    this.#machineVersion = this.#machineVersionOf(versions);
+    this.#rules = this.#rulesOf(versions);
     this.#stateMachine[Internal.onClusterVersion]?.(this.#clusterVersion);
-    this.#stateMachine.onRules?.(this.#machineVersion);
+    this.#stateMachine.onRules?.(this.#rules);
   }
 
   /** Throws unless this server supports both versions. `source` names the entry or snapshot that asks for them. */
@@ -76,7 +76,7 @@ export class VersionsInForce {
   }
 
   /** A state machine that follows the cluster version begins to do so at the log's first version entry. */
-  #machineVersionOf({ cluster, rules }: Versions): number {
+  #rulesOf({ cluster, rules }: Versions): number {
     return rules > UNVERSIONED && this.#stateMachine.followsClusterVersion ? cluster : rules;
   }
 }
