@@ -93,7 +93,6 @@ export class StoreCluster implements SimulatedCluster {
   readonly #testWaits = new Set<{ readonly what: string }>();
   /** The scopes of this run. `current` is the scope of the calling code. */
   readonly #scopes = runningScopes() as Scopes;
-  /** The program and the sockets of each boot. */
   readonly #bootsByClock = new WeakMap<Clock, { program: Program; sockets: Sockets }>();
   readonly #services: Service[] = [];
   #serviceHost: ServiceHost | undefined;

@@ -45,7 +45,6 @@ export class IncomingSnapshot {
   #firstWrite = Infinity;
   #lastWrite = 0;
   #checksum = 0;
-  /** Out-of-order chunks, by offset. */
   readonly #outOfOrder = new Map<number, Uint8Array>();
 
   constructor(source: number, index: number, size: number, isSpooled = false) {

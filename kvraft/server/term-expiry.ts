@@ -38,7 +38,6 @@ import { endOrphanLeases } from "./orphan-leases.js";
 import { LATE_MS } from "./ttl-throttle.js";
 import type { Granted } from "../store/leases/leases.js";
 
-/** The delay between two batches. */
 const BATCH_DELAY_MS = 5;
 /** The delay after the log has refused an entry. */
 const RETRY_MS = 100;
@@ -236,7 +235,6 @@ export class TermExpiry {
     return this.#time === null ? Infinity : this.#time.ttlOrigin - this.#fakeRoundingMs;
   }
 
-  /** The term of the last checkpoint that the store has applied. */
   get #lastCheckpointTerm(): number {
     return this.#options.leases().leaseClock.term;
   }

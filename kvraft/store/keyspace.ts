@@ -252,7 +252,6 @@ export class Keyspace {
     return removed;
   }
 
-  /** Collects all garbage if any of the removed items has a lease. */
   *#collectIfLeased(removed: VisibleItems): Steps {
     for (const { lease } of removed.all.from()) {
       if (!this.hasGarbage) break;

@@ -85,7 +85,6 @@ export class Compaction {
   #saving: Promise<void> | null = null;
   /** The size of the log from which its gain during the snapshot in progress is counted. */
   #gainFrom = 0;
-  /** The bytes that the snapshot in progress has written. */
   #writtenBytes = 0;
 
   /** `onSnapshotDue` must call `snapshot`. That goes through the server, because the server handles its errors. */

@@ -26,7 +26,6 @@ interface RecentRequest {
 
 export class RecentRequests {
   readonly #clock: Clock;
-  /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<RecentRequest>();
   /** The last slow request of a few sessions, oldest first. */
   readonly #kept = new Map<number, RecentRequest>();

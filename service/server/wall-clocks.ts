@@ -67,7 +67,6 @@ const isTime = (answer: unknown): answer is number => isCount(answer);
 export class WallClocks {
   readonly #options: WallClockOptions;
   #bounds: Bounds | undefined;
-  /** The poll in progress. */
   #poll: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
   /** The best bounds of that poll so far. */
   #candidate: Bounds | undefined;

@@ -69,7 +69,6 @@ export class Abandoner {
   readonly #options: ShardOptions;
   readonly #map: ShardMap;
   readonly #records: Records;
-  /** The connections to the groups. */
   readonly #links: Groups;
   /** The signal and timeout of the calls to the map, and of those to the groups. */
   readonly #mapOptions: CallOptions;

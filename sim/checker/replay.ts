@@ -86,7 +86,6 @@ export class Replay {
   readonly #unanswered: readonly Floored[];
   /** The unanswered operations that are the current guess for some revision. */
   readonly #used = new Set<Floored>();
-  /** The keys that ever had a TTL. */
   readonly #keysWithTtl: readonly string[];
   /** The declarations that clients outside the history write under some prefix. */
   readonly #others: readonly Floored[];

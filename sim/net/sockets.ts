@@ -229,7 +229,6 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   /** The data that has arrived but has not been read. */
   readonly #arrived: Buffer[] = [];
   #isPaused = false;
-  /** Whether a read is already scheduled for the program. */
   #isReadScheduled = false;
 
   constructor(stack: TcpStack, to: Host, port: number) {
@@ -471,7 +470,6 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     }
   };
 
-  /** Reopens the sender's window by the number of bytes read. */
   #reopenWindow(sender: TcpSocket, bytes: number): void {
     const confirmed = (): void => {
       sender.#unreadBytes -= bytes;

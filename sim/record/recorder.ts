@@ -108,7 +108,6 @@ export class RunRecorder {
   readonly #options: RecorderOptions;
   readonly #interner: Interner;
   readonly #stores: readonly StoreReplica[];
-  /** The last recorded state of each server. */
   readonly #lastStates: StepData[];
   readonly #lastShards = new Map<number, ShardFigures>();
   // The columns of the events: see `EventColumns`.

@@ -88,7 +88,6 @@ export function unsealedFrom({ frames, syncedEnd }: ScannedSegment): number | nu
   return Math.max(syncedEnd, second.offset);
 }
 
-/** Whether all bytes from offset `from` to the end are zero. */
 function isZeros(bytes: Buffer, from: number): boolean {
   for (let at = from; at < bytes.length; at++) if (bytes[at] !== 0) return false;
   return true;
@@ -103,7 +102,6 @@ export function parseFrame<T>(file: string, offset: number, parse: () => T): T {
   }
 }
 
-/** A record with its place in the log. */
 interface PlacedRecord extends LogRecord {
   readonly file: string;
   readonly extent: Extent;

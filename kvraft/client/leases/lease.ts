@@ -55,7 +55,6 @@ export interface LeaseOptions extends CallOptions {
   readonly folder?: string;
 }
 
-/** The store operations that keep-alives need. */
 export interface KeepAliveStore {
   readonly clock: Clock;
   /** The leases that the clerk renews. Closing the clerk revokes them. */

@@ -25,7 +25,6 @@ export const isRangeDelete = (write: Write): write is RangeDelete => write[0] ==
 
 /** A summary of the buffered writes that name one key. */
 interface KeyWrites {
-  /** The position of the key's last write. */
   readonly lastPosition: number;
   /** The key's last put or delete, if it has one, followed by the later increments, which are added up. */
   readonly netWrites: readonly Write[];

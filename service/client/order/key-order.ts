@@ -40,7 +40,6 @@ export class KeyOrder {
   readonly #conflicts = new Conflicts();
   /** The pending calls that have no ticket yet, because none of them can conflict with another. */
   readonly #deferred = new DeferredCalls();
-  /** The tickets of the claims in progress, by their positions. */
   readonly #claims = new Map<number, Ticket>();
   /** The number of calls and claims that have a ticket. */
   #ticketCount = 0;

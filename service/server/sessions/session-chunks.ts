@@ -11,7 +11,6 @@ import type { WrittenLimits } from "../../state-machine.js";
 import type { Versions } from "../../versions.js";
 import type { TrackedSession } from "./session-table.js";
 
-/** Maximum sessions in one snapshot chunk. */
 const SESSIONS_PER_CHUNK = 4096;
 /** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
 const RESULTS_PER_CHUNK = 32_768;

@@ -126,7 +126,6 @@ export class Roles {
   }
 }
 
-/** Returns the vote requests that were granted. */
 function grantsOf(journal: Journal, requests: ReadonlyMap<ObservedCall, Campaign>): Set<ObservedCall> {
   // A ballot is what is known of a vote's reply. `leaves` has the reply's primitive values by their paths.
   const replies = new Map<ObservedCall, { ballot: Ballot; leaves: Map<string, unknown> }>();

@@ -29,7 +29,6 @@ export const LEADER_RULES: Rule[] = [];
 /** The followers that make a majority together with the leader. */
 const followersNeeded = (size: number): number => Math.floor(size / 2);
 
-/** Whether a call carries the entry at `index`. */
 function carries({ request }: Call, index: number): boolean {
   return request.rpc === "AppendEntries" && request.prevLogIndex < index && lastIndexOf(request) >= index;
 }

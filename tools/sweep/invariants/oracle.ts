@@ -74,7 +74,6 @@ function isUpToDate(candidate: DurableState, voter: DurableState): boolean {
  */
 export class Oracle extends LogOracle {
   readonly #boots: Boot[];
-  /** The leader of each term. */
   readonly #leaders = new Map<number, number>();
   /** The candidate to which each vote was sent, keyed by term * SLOTS + the voter's slot. */
   readonly #votes = new Map<number, number>();

@@ -128,7 +128,6 @@ export class Load {
   }
 }
 
-/** The prefixes under which workers write. */
 const WORKER_PREFIXES = ["locks/", ACCOUNTS, EPHEMERAL_KEYS];
 
 /** Returns an operation's key, or a transaction's destination. An operation on a range names no key. */
