@@ -36,8 +36,9 @@ describe("tidy", () => {
   });
   test("no folder has more than 35 source files", () => {
     const sizes = new Map();
-    for (const folder of [...tree.keys()].map((path) => posix.dirname(path)))
+    for (const folder of [...tree.keys()].map((path) => posix.dirname(path))) {
       sizes.set(folder, (sizes.get(folder) ?? 0) + 1);
+    }
     expect([...sizes].filter(([, size]) => size > 35)).toEqual([]);
   });
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
