@@ -4,23 +4,26 @@
 /** A buffer up to this size is cheap to allocate, and is never pooled. */
 export const MAX_UNPOOLED_BYTES = 64 << 10;
 
+/** The free buffers of one pool take at most this much. A node reserves that memory (server/config/state-limits.ts). */
+export const MAX_FREE_POOL_BYTES = 16 << 20;
+
 /**
- * A free list for each size class. It holds released buffers weakly, so they are garbage like any other, and an idle
- * process keeps none. A caller cannot tell a new buffer from a reused one, so simulated runs stay deterministic.
+ * A bounded free list, which evicts its oldest buffers. It holds them weakly, so they are garbage like any other, and an
+ * idle process keeps none. A caller cannot tell a new buffer from a reused one, so simulated runs stay deterministic.
  *
  * Its results are Buffers. Their type does not say so, because the package's declarations must compile without Node's.
  */
 export class BufferPool {
-  readonly #freeLists = new Map<number, WeakRef<ArrayBuffer>[]>();
+  /** In the order of their release. */
+  readonly #free: { readonly capacity: number; readonly memory: WeakRef<ArrayBufferLike> }[] = [];
 
   /** Returns `length` uninitialized bytes. The caller owns them until it releases them, which is optional. */
   take(length: number): Uint8Array {
     if (length <= MAX_UNPOOLED_BYTES) return Buffer.allocUnsafeSlow(length);
     const capacity = sizeClassOf(length);
-    const free = this.#freeLists.get(capacity) ?? [];
-    let memory: ArrayBuffer | undefined;
-    while (memory === undefined && free.length > 0) memory = free.pop()?.deref();
-    return Buffer.from(memory ?? Buffer.allocUnsafeSlow(capacity).buffer, 0, length);
+    const index = this.#free.findLastIndex((free) => free.capacity === capacity);
+    const [reused] = index < 0 ? [] : this.#free.splice(index, 1);
+    return Buffer.from(reused?.memory.deref() ?? Buffer.allocUnsafeSlow(capacity).buffer, 0, length);
   }
 
   /** Returns `length` bytes that begin with the content of `bytes`, a result of `take`, which it replaces. */
@@ -35,11 +38,10 @@ export class BufferPool {
 
   /** Gives back a result of `take`, once. The next `take` may overwrite it, and every view of it. */
   release(bytes: Uint8Array): void {
-    if (bytes.length <= MAX_UNPOOLED_BYTES) return;
-    const memory = bytes.buffer as ArrayBuffer;
-    const free = this.#freeLists.get(memory.byteLength) ?? [];
-    free.push(new WeakRef(memory));
-    this.#freeLists.set(memory.byteLength, free);
+    const capacity = bytes.buffer.byteLength;
+    if (bytes.length <= MAX_UNPOOLED_BYTES || capacity > MAX_FREE_POOL_BYTES) return;
+    this.#free.push({ capacity, memory: new WeakRef(bytes.buffer) });
+    while (this.#free.reduce((sum, free) => sum + free.capacity, 0) > MAX_FREE_POOL_BYTES) this.#free.shift();
   }
 }
 

@@ -14,7 +14,7 @@
 // progress retains what has been overwritten since it began.
 
 import { DEFAULT_HISTORY_BYTES, type KVServerStatus, type Retention } from "../../kvraft/internal.js";
-import type { Runtime } from "../../runtime/index.js";
+import { MAX_FREE_POOL_BYTES, type Runtime } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/internal.js";
 import type { ResolvedNode } from "./config.js";
 
@@ -28,8 +28,8 @@ type MemorySizes = Pick<Runtime, "heapBytes" | "memoryBytes">;
 
 /** The heap that is reserved for code, connections and requests in flight. */
 const RESERVED_HEAP_BYTES = 32 << 20;
-/** The memory that is reserved for those, and for Node.js itself. */
-const RESERVED_MEMORY_BYTES = 128 << 20;
+/** The memory that is reserved for those and Node.js itself, and for the buffer pools of the encoder and the log. */
+const RESERVED_MEMORY_BYTES = (96 << 20) + 2 * MAX_FREE_POOL_BYTES;
 
 // The fractions of a group's shares, as in the table above.
 const STATE_OF_MEMORY = 2 / 5;

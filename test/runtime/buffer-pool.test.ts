@@ -4,7 +4,7 @@ import { runInNewContext } from "node:vm";
 
 import { expect, test } from "vitest";
 
-import { BufferPool, MAX_UNPOOLED_BYTES } from "../../runtime/index.js";
+import { BufferPool, MAX_FREE_POOL_BYTES, MAX_UNPOOLED_BYTES } from "../../runtime/index.js";
 
 test("a buffer is reused only after its release, and by one taker", () => {
   const pool = new BufferPool();
@@ -35,6 +35,22 @@ test("a grown buffer keeps its content, and shares it with no later taker", () =
     for (const other of [before, length]) pool.take(other).fill(0);
     expect(bytes.equals(Buffer.alloc(length, 7))).toBe(true);
   }
+});
+
+/** Releases buffers of these lengths, and returns the lengths of those that the pool hands out again. */
+function reusedOf(lengths: readonly number[]): number[] {
+  const pool = new BufferPool();
+  const released = lengths.map((length) => pool.take(length));
+  for (const bytes of released) pool.release(bytes);
+  const memories = new Set(released.map(({ buffer }) => buffer));
+  return lengths.filter((length) => memories.has(pool.take(length).buffer));
+}
+
+test("a pool keeps only the latest buffers that fit its bound, whatever their sizes", () => {
+  const sixteenths = (counts: number[]): number[] => counts.map((count) => (count * MAX_FREE_POOL_BYTES) / 16);
+  expect(reusedOf(sixteenths([4, 4, 4, 4, 4, 4]))).toEqual(sixteenths([4, 4, 4, 4]));
+  expect(reusedOf(sixteenths([1, 2, 3, 6, 10]))).toEqual(sixteenths([6, 10]));
+  expect(reusedOf(sixteenths([1, 20]))).toEqual(sixteenths([1]));
 });
 
 test("a released buffer is garbage", async () => {
