@@ -17,6 +17,7 @@ import { SLICE_WORK, type Slices } from "../../../etcd/wire/slices.js";
 import { etcdRowOf, MAX_TXN_DEPTH, MAX_TXN_STEPS } from "../../../kvraft/internal.js";
 import { sizeOf } from "../../../kvraft/store/items/items.js";
 import { toStored } from "../../../kvraft/store/items/stored-value.js";
+import { crc32 } from "../../../runtime/index.js";
 import { joined, NO_LIMITS } from "../../harness/process/etcd-client.js";
 import { byDepth, SEED } from "../../harness/runner/depth.js";
 
@@ -238,6 +239,26 @@ describe("protobuf", () => {
     return body;
   };
   const decode = (type: Type, body: Buffer) => read(new GrpcDeframer(type, REQUEST_LIMITS), body)[0];
+
+  test("sends a long value without a copy, between other messages that fail", () => {
+    const value = new Uint8Array(SLICE_WORK + 9).fill(255).subarray(4, -4);
+    const kv = { key: "k", value, lease: 7 };
+    for (const [type, response] of [
+      [TYPES.RangeResponse, { kvs: [kv, { key: "l", value: "short" }, kv], count: 3 }],
+      [TYPES.WatchResponse, { events: [{ kv, prevKv: kv }] }],
+    ] as const) {
+      const slices: Buffer[] = [];
+      for (const slice of encodeFrame(type, response) as Slices) {
+        slices.push(slice);
+        expect(() => encodeFrame(TYPES.KeyValue, { key: "other", lease: -0.5 })).toThrow(RangeError);
+      }
+      expect(slices.filter(({ buffer }) => buffer === value.buffer)).toHaveLength(2);
+      const summaryOf = (message: unknown): unknown =>
+        JSON.parse(JSON.stringify(message, (_, part) => (part instanceof Uint8Array ? crc32(part) : part)));
+      const [decoded] = read(new GrpcDeframer(type, NO_LIMITS), Buffer.concat(slices));
+      expect(summaryOf(decoded)).toMatchObject(summaryOf(response) as object);
+    }
+  });
 
   test("refuses a large or compressed message by its header", () => {
     expect(() => decode(TYPES.Empty, Buffer.from([0, 0, 0x18, 0, 1]))).toThrow("etcdserver: request is too large");
