@@ -19,7 +19,7 @@
 // keys.
 
 import { ignoreExpected, type Clock, type TimerHandle } from "../../../runtime/index.js";
-import type { Reserve } from "../../../storage/index.js";
+import { LARGE_WRITE_BYTES, type Reserve } from "../../../storage/index.js";
 import { reportTo, type Logger } from "../../../transport/index.js";
 import type { DiskSpace } from "../../protocol/status.js";
 import type { GroupSpace } from "./group-space.js";
@@ -150,7 +150,9 @@ export class SpaceKeeper {
     };
     reserve.onLogWrite = (bytes) => {
       this.#writtenBytes += bytes;
-      if (this.#writtenBytes >= this.#checkAfterBytes) this.check();
+      // A large write leaves no preallocated space in the log, so a first reserve cannot wait for the next tick.
+      const needsFirstReserve = bytes >= LARGE_WRITE_BYTES && reserve.bytes === 0 && this.#freeBytes !== Infinity;
+      if (needsFirstReserve || this.#writtenBytes >= this.#checkAfterBytes) this.check();
     };
   }
 

@@ -27,6 +27,31 @@ test("a node frees its own log, also after another program has filled the disk a
     { nodes: 1 },
   ));
 
+// Large writes preallocate nothing in the log, and neither does a simulated disk. So only the reserve has room.
+test.each([
+  [1, "runs on"],
+  [1, "restarts"],
+  [30, "runs on"],
+  [30, "restarts"],
+])("if a disk fills up right after a new node's first %i large puts, the node %s and deletes", (count, sequel) =>
+  withNodes(
+    async (net) => {
+      limit(net, net.ids, 1e9);
+      await net.start(1);
+      const { clerk } = net.connect();
+      for (let i = 0; i < count; i++) await clerk.put(`big/${i}`, "v".repeat(100_000));
+      await net.runtime.clock.sleep(50);
+      if (sequel === "restarts") net.crash(1);
+      await fillUp(net, 1);
+      if (sequel === "restarts") await net.start(1);
+
+      for (let i = 0; i < count; i++) expect(await clerk.delete(`big/${i}`, { timeoutMs: 5000 })).toBe(true);
+      expect(net.failures).toEqual([]);
+    },
+    { nodes: 1, disk: { writeMs: [1, 1], syncMs: [1, 1] } },
+  ),
+);
+
 test("on a full disk, a new worker drains its queue, which can be paused", () =>
   withNodes(
     async (net) => {
