@@ -106,6 +106,39 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   });
 });
 
+describe.each(Object.keys(LINKS))("over %s of 10 Mbit/s", (links) => {
+  const bytesPerMs = SPEEDS["10 Mbit/s"];
+  test.each([
+    ["put", 1, 1_000_000],
+    ["put", 16, 100_000],
+    ["get", 1, 1_000_000],
+    ["get", 16, 100_000],
+  ])("small calls behind large %ss of %i callers", (method, callers, bytes) =>
+    HOSTS["whole nodes"]("raft", async ({ client, clerk, clock, network }) => {
+      const value = "x".repeat(bytes);
+      await clerk.put("large", value);
+      thin(network, LINKS[links], bytesPerMs);
+      const large = () => (method === "put" ? clerk.put("large", value) : clerk.get("large"));
+      let isLoaded = true;
+      const load = measure(clock, bytesPerMs, { callers, bytes }, large).then(() => (isLoaded = false));
+      const longestMs = async (call) => {
+        let longest = 0;
+        while (isLoaded) {
+          await clock.sleep(37);
+          const beganAt = clock.now();
+          await call();
+          longest = Math.max(longest, clock.now() - beganAt);
+        }
+        return longest;
+      };
+      const [writer, reader] = [client.makeClerk(), client.makeClerk()];
+      const waits = await Promise.all([longestMs(() => writer.put("small", "v")), longestMs(() => reader.get("none"))]);
+      await load;
+      (await import("node:fs")).appendFileSync("/tmp/large/waits.log", `${process.cwd()} ${SEED} ${links} ${method} ${callers} ${waits.map(Math.round)}\n`);
+    }),
+  );
+});
+
 describe("over a client's link of 256 kbit/s", () => {
   const bytesPerMs = SPEEDS["256 kbit/s"];
   const withThinClient = (bytes, tell, options) =>
