@@ -26,6 +26,7 @@ const LOADS: Readonly<Record<string, Omit<Load, "calls">>> = {
   watch: { ...ONE_MB, call: "watch" },
   list: { ...ONE_MB, call: "list" },
   backup: { ...ONE_MB, call: "backup" },
+  snapshot: { ...ONE_MB, call: "snapshot" },
   ascii: { ...MANY, kind: "ascii" },
   text: { ...MANY, kind: "text" },
   json: { ...MANY, kind: "json" },
@@ -111,11 +112,11 @@ async function compare(rival: string | null, place: Place, load: Load): Promise<
   return [...medians("cpuMs"), ratios, place === "store" ? medians("written").join(" / ") : ""];
 }
 
-/** The gRPC client only puts and gets text, and a backup needs a node. */
+/** The gRPC client only puts and gets text, and a backup or a snapshot needs a node. */
 function canRun(place: Place, isEtcd: boolean, { call: name, kind }: Omit<Load, "calls">): boolean {
   if (isEtcd && (place === "store" || place === "tls")) return false;
   if (isEtcd || place === "port") return (name === "put" || name === "get") && kind === "ascii";
-  return name !== "backup" || place !== "store";
+  return (name !== "backup" && name !== "snapshot") || place !== "store";
 }
 
 const rival = options.rival === "etcd" ? null : (await loadRival(options.rival)).script;

@@ -15,8 +15,8 @@ export type Setup =
   | { readonly urls: readonly string[] };
 
 export interface Load {
-  /** A "watch" is a put with one watcher. A "list" and a "backup" read all values, and count one call for each. */
-  readonly call: "put" | "get" | "watch" | "list" | "backup";
+  /** A "watch" is a put with one watcher. A "list", a "backup" and one node's "snapshot" count one call for each value. */
+  readonly call: "put" | "get" | "watch" | "list" | "backup" | "snapshot";
   readonly kind: keyof typeof VALUES;
   readonly bytes: number;
   readonly callers: number;
@@ -92,6 +92,13 @@ async function callsOfClerk(place: Extract<Setup, { script: string }>): Promise<
     },
     async list(count) {
       for (let read = 0; read < count; read += keys) await kv.list("k/");
+    },
+    async snapshot(count) {
+      for (let saved = 0; saved < count; saved += keys) {
+        // A node takes no second snapshot of the same state.
+        await kv.increment("snapshots");
+        await (client as KvClient).snapshot(1);
+      }
     },
     async backup(count) {
       for (let read = 0; read < count * load.bytes;) {

@@ -83,6 +83,7 @@ test.each(ENGINE_NAMES)("no buffer is seen after its reuse, with slow disks, thi
       await cluster.startAll();
       for (const [n, digest] of expected.entries()) expect(digestOf((await clerk.entry(`k/${n}`))?.value)).toBe(digest);
       expect(cluster.failures).toEqual([]);
+      // server/config/state-limits.ts reserves the memory of this many pools.
       expect(pools.size).toBe(2);
     },
     {

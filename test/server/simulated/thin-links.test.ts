@@ -106,38 +106,44 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   });
 });
 
-describe.each(Object.keys(LINKS))("over %s of 10 Mbit/s", (links) => {
-  const bytesPerMs = SPEEDS["10 Mbit/s"];
-  test.each([
-    ["put", 1, 1_000_000],
-    ["put", 16, 100_000],
-    ["get", 1, 1_000_000],
-    ["get", 16, 100_000],
-  ])("small calls behind large %ss of %i callers", (method, callers, bytes) =>
-    HOSTS["whole nodes"]("raft", async ({ client, clerk, clock, network }) => {
-      const value = "x".repeat(bytes);
-      await clerk.put("large", value);
-      thin(network, LINKS[links], bytesPerMs);
-      const large = () => (method === "put" ? clerk.put("large", value) : clerk.get("large"));
-      let isLoaded = true;
-      const load = measure(clock, bytesPerMs, { callers, bytes }, large).then(() => (isLoaded = false));
-      const longestMs = async (call) => {
-        let longest = 0;
-        while (isLoaded) {
-          await clock.sleep(37);
-          const beganAt = clock.now();
-          await call();
-          longest = Math.max(longest, clock.now() - beganAt);
-        }
-        return longest;
-      };
-      const [writer, reader] = [client.makeClerk(), client.makeClerk()];
-      const waits = await Promise.all([longestMs(() => writer.put("small", "v")), longestMs(() => reader.get("none"))]);
-      await load;
-      (await import("node:fs")).appendFileSync("/tmp/large/waits.log", `${process.cwd()} ${SEED} ${links} ${method} ${callers} ${waits.map(Math.round)}\n`);
-    }),
-  );
-});
+// The last two columns are the longest waits of a small put and a small get in ms. The link carries 1 MB in 800 ms.
+test.each([
+  ["put", 1, 1_000_000, "a client's link", 850, 50],
+  ["put", 16, 100_000, "a client's link", 550, 50],
+  ["get", 1, 1_000_000, "a client's link", 850, 850],
+  ["get", 16, 100_000, "a client's link", 1350, 1350],
+  ["put", 1, 1_000_000, "the nodes' links", 850, 50],
+  ["put", 16, 100_000, "the nodes' links", 600, 50],
+])("a small call's wait is bounded behind the %ss of %i × %i bytes over %s", (method, callers, bytes, links, ...limits) =>
+  HOSTS["whole nodes"]("raft", async ({ client, clerk, clock, network }) => {
+    const bytesPerMs = SPEEDS["10 Mbit/s"];
+    const value = "x".repeat(bytes);
+    await clerk.put("large", value);
+    thin(network, LINKS[links], bytesPerMs);
+
+    let isLoaded = true;
+    const largeCall = () => (method === "put" ? clerk.put("large", value) : clerk.get("large"));
+    const load = measure(clock, bytesPerMs, { callers, bytes }, largeCall).then(() => (isLoaded = false));
+    const longestWaitOf = async (smallCall): Promise<number> => {
+      let longestMs = 0;
+      while (isLoaded) {
+        await clock.sleep(37);
+        const beganAt = clock.now();
+        await smallCall();
+        longestMs = Math.max(longestMs, clock.now() - beganAt);
+      }
+      return longestMs;
+    };
+    const [writer, reader] = [client.makeClerk(), client.makeClerk()];
+    const [putMs, getMs] = await Promise.all([
+      longestWaitOf(() => writer.put("small", "v")),
+      longestWaitOf(() => reader.get("absent")),
+      load,
+    ]);
+    expect(putMs).toBeLessThan(limits[0]);
+    expect(getMs).toBeLessThan(limits[1]);
+  }),
+);
 
 describe("over a client's link of 256 kbit/s", () => {
   const bytesPerMs = SPEEDS["256 kbit/s"];
