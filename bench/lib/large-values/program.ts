@@ -97,7 +97,7 @@ async function callsOfClerk(place: Extract<Setup, { script: string }>): Promise<
       for (let saved = 0; saved < count; saved += keys) {
         // A node takes no second snapshot of the same state.
         await kv.increment("snapshots");
-        await (client as KvClient).snapshot(1);
+        await (client as KvClient).snapshot(1, { timeoutMs: 60_000 });
       }
     },
     async backup(count) {

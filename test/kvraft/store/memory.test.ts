@@ -9,7 +9,7 @@ import { expect, test } from "vitest";
 
 import { DEFAULT_HISTORY_BYTES, OpKind, type WriteOp } from "../../../kvraft/internal.js";
 import { oldGenerationBytes } from "../../../runtime/memory/heap.js";
-import { encode } from "../../../runtime/index.js";
+import { encode, MAX_FREE_POOL_BYTES } from "../../../runtime/index.js";
 import { logLimitsOf, stateLimitsOf, withRoomForUncounted } from "../../../server/config/state-limits.js";
 import { byDepth } from "../../harness/runner/depth.js";
 import { stamped } from "../../harness/stamped-store.js";
