@@ -134,11 +134,6 @@ describe("labgob: a value that cannot be encoded is an error that names its path
 });
 
 describe("labgob: memory", () => {
-  test("after a large message, small ones do not share a buffer of its size", () => {
-    encode("x".repeat(8 << 20));
-    expect(encode(1).buffer.byteLength).toBeLessThanOrEqual(64 << 10);
-  });
-
   const large = {
     "ASCII text": "x".repeat(1e6),
     "other text": "漢".repeat(1e5),
@@ -146,6 +141,16 @@ describe("labgob: memory", () => {
     numbers: Array.from({ length: 1e5 }, (_, i) => i + 0.5),
     fields: Object.fromEntries(Array.from({ length: 1e4 }, (_, i) => [`${"漢".repeat(9)}${i}`, i + 0.5])),
   };
+
+  test.each(Object.entries({ ...large, "text beyond the pool's bound": "x".repeat(8 << 20) }))(
+    "after large %s, small messages share a small buffer",
+    (_, value) => {
+      encode(value);
+      const { buffer } = encode(1);
+      expect(buffer.byteLength).toBeLessThanOrEqual(64 << 10);
+      expect(encode(2).buffer === buffer).toBe(true);
+    },
+  );
 
   test.each(Object.entries(large))("encoding large %s again allocates no large buffer", (_, value) => {
     encodeIntoSharedBuffer([value]);

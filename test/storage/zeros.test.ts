@@ -72,6 +72,8 @@ test("large writes preallocate nothing, and the next small write does again", as
   try {
     expect(await zerosAfter([100_000, 1_000_000])).toBe(0);
     expect(await zerosAfter([100_000, 1_000_000, 24])).toBe(512 << 10);
+    // These large writes fit into the zeros, and use up more than half of them.
+    expect(await zerosAfter([1_000_000, 24, 200_000, 200_000])).toBe((512 << 10) - 400_000);
   } finally {
     rmSync(directory, { recursive: true });
   }
