@@ -8,8 +8,9 @@ export const MAX_UNPOOLED_BYTES = 64 << 10;
 export const MAX_FREE_POOL_BYTES = 16 << 20;
 
 /**
- * A bounded free list, which evicts its oldest buffers. It holds them weakly, so they are garbage like any other, and an
- * idle process keeps none. A caller cannot tell a new buffer from a reused one, so simulated runs stay deterministic.
+ * A bounded free list, which evicts its oldest buffers. It holds them weakly, so they are garbage like any other, and
+ * an idle process keeps none. A caller cannot tell a new buffer from a reused one, so simulated runs stay
+ * deterministic.
  *
  * Its results are Buffers. Their type does not say so, because the package's declarations must compile without Node's.
  */

@@ -15,7 +15,9 @@ export type Setup =
   | { readonly urls: readonly string[] };
 
 export interface Load {
-  /** A "watch" is a put with one watcher. A "list", a "backup" and one node's "snapshot" count one call for each value. */
+  /**
+   * A "watch" is a put with one watcher. A "list", a "backup" and one node's "snapshot" count one call for each value.
+   */
   readonly call: "put" | "get" | "watch" | "list" | "backup" | "snapshot";
   readonly kind: keyof typeof VALUES;
   readonly bytes: number;

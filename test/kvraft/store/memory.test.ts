@@ -157,11 +157,14 @@ test.each([
   expect(count * (2 * (stateBytes + historyBytes) + logBytes)).toBeLessThan((heap - 32) * MIB);
 });
 
-test.each([256, 1024, 24_576])("a full node of %i MiB has room for its two buffer pools during a snapshot", (memory) => {
-  const config = { groups: ["kv"], maxValueBytes: MIB, maxHistoryBytes: DEFAULT_HISTORY_BYTES };
-  const { stateBytes } = stateLimitsOf(config, { heapBytes: 4096 * MIB, memoryBytes: memory * MIB });
-  // The manual gives this formula, so the pools must not lower the limit.
-  expect(stateBytes).toBe(Math.floor(0.4 * ((memory - 128) * MIB)));
-  const processBytes = 96 * MIB;
-  expect(2 * stateBytes + 2 * MAX_FREE_POOL_BYTES + processBytes).toBeLessThan(memory * MIB);
-});
+test.each([256, 1024, 24_576])(
+  "a full node of %i MiB has room for its two buffer pools during a snapshot",
+  (memory) => {
+    const config = { groups: ["kv"], maxValueBytes: MIB, maxHistoryBytes: DEFAULT_HISTORY_BYTES };
+    const { stateBytes } = stateLimitsOf(config, { heapBytes: 4096 * MIB, memoryBytes: memory * MIB });
+    // The manual gives this formula, so the pools must not lower the limit.
+    expect(stateBytes).toBe(Math.floor(0.4 * ((memory - 128) * MIB)));
+    const processBytes = 96 * MIB;
+    expect(2 * stateBytes + 2 * MAX_FREE_POOL_BYTES + processBytes).toBeLessThan(memory * MIB);
+  },
+);

@@ -114,35 +114,37 @@ test.each([
   ["get", 16, 100_000, "a client's link", 1350, 1350],
   ["put", 1, 1_000_000, "the nodes' links", 850, 50],
   ["put", 16, 100_000, "the nodes' links", 600, 50],
-])("a small call's wait is bounded behind the %ss of %i × %i bytes over %s", (method, callers, bytes, links, ...limits) =>
-  HOSTS["whole nodes"]("raft", async ({ client, clerk, clock, network }) => {
-    const bytesPerMs = SPEEDS["10 Mbit/s"];
-    const value = "x".repeat(bytes);
-    await clerk.put("large", value);
-    thin(network, LINKS[links], bytesPerMs);
+])(
+  "a small call's wait is bounded behind the %ss of %i × %i bytes over %s",
+  (method, callers, bytes, links, ...limits) =>
+    HOSTS["whole nodes"]("raft", async ({ client, clerk, clock, network }) => {
+      const bytesPerMs = SPEEDS["10 Mbit/s"];
+      const value = "x".repeat(bytes);
+      await clerk.put("large", value);
+      thin(network, LINKS[links], bytesPerMs);
 
-    let isLoaded = true;
-    const largeCall = () => (method === "put" ? clerk.put("large", value) : clerk.get("large"));
-    const load = measure(clock, bytesPerMs, { callers, bytes }, largeCall).then(() => (isLoaded = false));
-    const longestWaitOf = async (smallCall): Promise<number> => {
-      let longestMs = 0;
-      while (isLoaded) {
-        await clock.sleep(37);
-        const beganAt = clock.now();
-        await smallCall();
-        longestMs = Math.max(longestMs, clock.now() - beganAt);
-      }
-      return longestMs;
-    };
-    const [writer, reader] = [client.makeClerk(), client.makeClerk()];
-    const [putMs, getMs] = await Promise.all([
-      longestWaitOf(() => writer.put("small", "v")),
-      longestWaitOf(() => reader.get("absent")),
-      load,
-    ]);
-    expect(putMs).toBeLessThan(limits[0]);
-    expect(getMs).toBeLessThan(limits[1]);
-  }),
+      let isLoaded = true;
+      const largeCall = () => (method === "put" ? clerk.put("large", value) : clerk.get("large"));
+      const load = measure(clock, bytesPerMs, { callers, bytes }, largeCall).then(() => (isLoaded = false));
+      const longestWaitOf = async (smallCall): Promise<number> => {
+        let longestMs = 0;
+        while (isLoaded) {
+          await clock.sleep(37);
+          const beganAt = clock.now();
+          await smallCall();
+          longestMs = Math.max(longestMs, clock.now() - beganAt);
+        }
+        return longestMs;
+      };
+      const [writer, reader] = [client.makeClerk(), client.makeClerk()];
+      const [putMs, getMs] = await Promise.all([
+        longestWaitOf(() => writer.put("small", "v")),
+        longestWaitOf(() => reader.get("absent")),
+        load,
+      ]);
+      expect(putMs).toBeLessThan(limits[0]);
+      expect(getMs).toBeLessThan(limits[1]);
+    }),
 );
 
 describe("over a client's link of 256 kbit/s", () => {
