@@ -15,14 +15,9 @@ const MAX_SMALL_WORK = 64 << 10;
 /** The encoding of a large message. Each step is one slice of work, and its output may be empty. */
 export type Slices = Generator<Buffer, void, void>;
 
-/** Whether a message needs slices. */
+/** Whether a message needs slices. It looks at a bounded part of the message. */
 export function isLarge(type: Type | undefined, message: unknown): type is Type {
-  return type?.hasLists === true && hasMuchWork(type, message);
-}
-
-/** Whether a message has long lists or values. It looks at a bounded part of the message. */
-export function hasMuchWork(type: Type | undefined, message: unknown): type is Type {
-  return type !== undefined && workLeft(type, message as Message, MAX_SMALL_WORK) < 0;
+  return type !== undefined && type.hasLists && workLeft(type, message as Message, MAX_SMALL_WORK) < 0;
 }
 
 function workLeft(type: Type, message: Message, budget: number): number {

@@ -123,12 +123,12 @@ test.each([
       await clerk.put("large", value);
       thin(network, LINKS[links], bytesPerMs);
 
-      let isLoaded = true;
       const largeCall = () => (method === "put" ? clerk.put("large", value) : clerk.get("large"));
-      const load = measure(clock, bytesPerMs, { callers, bytes }, largeCall).then(() => (isLoaded = false));
+      const load = measure(clock, bytesPerMs, { callers, bytes }, largeCall);
+      const endAt = clock.now() + (3 * SETTLING_BYTES) / bytesPerMs;
       const longestWaitOf = async (smallCall): Promise<number> => {
         let longestMs = 0;
-        while (isLoaded) {
+        while (clock.now() < endAt) {
           await clock.sleep(37);
           const beganAt = clock.now();
           await smallCall();
