@@ -139,7 +139,8 @@ test.each([
           }
           return longestMs;
         };
-        const [writer, reader] = [client.makeClerk(), client.makeClerk()];
+        const writer = client.makeClerk();
+        const reader = client.makeClerk();
         const [putMs, getMs] = await Promise.all([
           longestWaitOf(() => writer.put("small", "v")),
           longestWaitOf(() => reader.get("absent")),
