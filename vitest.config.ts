@@ -7,7 +7,7 @@ import { defineConfig, type TestUserConfig } from "vitest/config";
 import { FileOrder } from "./test/harness/runner/file-order.js";
 import { labRecap } from "./test/harness/runner/lab-recap.js";
 import { reportersOf } from "./test/harness/runner/lab-reporter.js";
-import { needsBuild, oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
+import { needsBuild, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 import { TAGS } from "./test/harness/runner/tags.js";
 import { workerDeaths } from "./test/harness/runner/worker-deaths.js";
@@ -81,7 +81,6 @@ export default defineConfig(({ mode }) => {
     resolve: { alias: { "kvraft/labs": fileURLToPath(new URL("./tools/labs/index.ts", import.meta.url)) } },
     plugins: [
       staticExports(),
-      oldFileNames(),
       workerDeaths(),
       // Reporters print in the order of their plugins, and the recap must come last.
       labRecap(),

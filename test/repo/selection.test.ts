@@ -102,12 +102,6 @@ test("a plain run leaves out the slow tests, and loads no file that has only tho
   expect(include).not.toContain("test/system/holders.test.ts");
 });
 
-test("a file name of an earlier release still selects its tests", { tags: "slow" }, () => {
-  const args = [join(ROOT, "node_modules/vitest/vitest.mjs"), "list", "--filesOnly", "registers-sweep.soak"];
-  const listed = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8" });
-  expect(listed).toContain("registers-sweep.test.ts");
-});
-
 test("a new pattern in watch mode runs that lab, with its slow tests", { tags: "slow" }, () => {
   // The key t calls `changeNamePattern`. vitest.config.ts reads the arguments after the first.
   const script = `

@@ -47,19 +47,6 @@ function hasModuleTag(file: string, tag: string): boolean {
   return readFileSync(ROOT + file, "utf8").startsWith(`// @module-tag ${tag}\n`);
 }
 
-/**
- * Lets the commands in the manuals of earlier releases, such as `vitest run registers-sweep.soak`, find their tests.
- */
-export function oldFileNames(): Plugin {
-  return {
-    name: "old-file-names",
-    configureVitest({ project }) {
-      const find = project.globTestFiles.bind(project);
-      project.globTestFiles = (filters = []) => find(filters.map((name) => name.replace(/\.(soak|quick)\b/, "")));
-    },
-  };
-}
-
 /** Turns a list of labels into the pattern of their titles, and leaves any other pattern as it is. */
 function expandLabels(pattern: string): string {
   const labels = labelsOf(pattern);

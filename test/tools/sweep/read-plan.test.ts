@@ -7,7 +7,6 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 
 import { readPlan } from "../../../tools/cli/sweep/files.js";
-import { checkFleetPlan, generateFleetPlan } from "../../../tools/sweep/fleet/index.js";
 import {
   checkPlan,
   FAULT_KINDS,
@@ -17,7 +16,7 @@ import {
   type Plan,
   runPlan,
 } from "../../../tools/sweep/index.js";
-import { planOf, shrinkPlan } from "../../../tools/sweep/runner/index.js";
+import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { SEED, seedsOf } from "../../harness/runner/depth.js";
 
@@ -73,19 +72,6 @@ const interventions: readonly Intervention[] = [
     },
   },
 ];
-
-test("a hold in a saved plan is ignored if it holds no server, and refused otherwise", () => {
-  const fleet = generateFleetPlan(SEED);
-  const withHome = (isHeld: boolean) => ({ ...fleet, stores: [{ ...fleet.stores[0], home: { size: 1, isHeld } }] });
-  expect(checkFleetPlan(withHome(false)).stores[0]?.home).toEqual({ size: 1 });
-  expect(() => checkFleetPlan(withHome(true))).toThrow("stores[0].home.isHeld asks for a cluster version that no");
-
-  const sharded = planOf(SEED, { engine: "raft", shards: true });
-  const withHolds = (holds: object[]) => ({ ...sharded, upgrades: [], shards: { ...sharded.shards, holds } });
-  expect(problemOf(withHolds([]))).toBeNull();
-  expect(problemOf(withHolds([{ group: 0, untilMs: 100 }]))).toContain("shards.holds asks for a cluster version");
-  expect(problemOf({ ...generatePlan(SEED), upgradeFrom: 2 })).toContain("upgradeFrom asks for a cluster version");
-});
 
 describe("plans that are accepted", () => {
   test("a plan from the visualizer's fork, with each kind of change, which also runs", async () => {

@@ -22,7 +22,6 @@ import {
   heapsPlan,
   ms,
   networkPlan,
-  unusedHold,
   type Of,
 } from "../index.js";
 import { STEP_KINDS } from "./features.js";
@@ -36,7 +35,7 @@ export const FAULT_SERVERS = 4;
  */
 export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
 
-const cluster = requiredFields({ size: integer(1, 5) }, { isHeld: unusedHold });
+const cluster = requiredFields({ size: integer(1, 5) });
 export type ClusterPlan = Of<typeof cluster>;
 
 const program = requiredFields({

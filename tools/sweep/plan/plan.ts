@@ -27,7 +27,7 @@ import { proxiesPlan } from "./proxy-format.js";
 import { hasFurtherClients, scaleLoads } from "./scale.js";
 import { shardsPlan } from "./shards.js";
 import { watcher, worker } from "./workers.js";
-import { MOST_SERVERS, ms, range, rate, server, unusedHold, type Of } from "./shape.js";
+import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
 import { storageLimits } from "../../../storage/index.js";
 
 /** The consensus engines. */
@@ -37,11 +37,8 @@ export type EngineName = (typeof ENGINE_NAMES)[number];
 /** Validation is left to the engine, which knows the settings that it supports. */
 const settings: Check<Partial<ReplicaConfig>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, "an object with settings of the engine", value);
-  // The plans that were saved up to release 0.13.0 call `followerBatchMs` `restMs`.
-  const { restMs, ...others } = value as Partial<ReplicaConfig> & { restMs?: number };
-  const config = restMs === undefined ? others : { followerBatchMs: restMs, ...others };
-  resolveReplicaConfig(config, field);
-  return config;
+  resolveReplicaConfig(value, field);
+  return value;
 };
 
 const stateLimits = requiredFields({ valueBytes: integer(1), stateBytes: integer(1), keys: integer(1) });
@@ -261,7 +258,6 @@ const plan = requiredFields(
      * that are not listed support that version from the start.
      */
     upgrades: listOf(upgrade, "upgrades"),
-    upgradeFrom: unusedHold,
     /** If set, `servers` is a pool of machines, and the members change. `core` then applies to the final members. */
     members: membersPlan,
     /** The heaps of whole nodes. Default: no limit. */

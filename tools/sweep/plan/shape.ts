@@ -2,7 +2,6 @@
 
 import {
   requiredFields,
-  InvalidArgumentError,
   listOf,
   mustBe,
   number,
@@ -29,15 +28,6 @@ export const rate = number(0, 1);
 export const text: Check<string> = (value, field) => {
   if (typeof value === "string") return value;
   throw mustBe(field, "a string", value);
-};
-
-/**
- * Reads a field with which a plan of release 0.13.0 can hold servers at a cluster version that no longer serves. Every
- * saved plan of a fleet or a sharded store has such a field, so the field is ignored if it holds no server.
- */
-export const unusedHold: Check<undefined> = (value, field) => {
-  if (value === false || (Array.isArray(value) && value.length === 0)) return undefined;
-  throw new InvalidArgumentError(`${field} asks for a cluster version that no longer serves; remove this field`);
 };
 
 function pairOf<T>(item: Check<T>, what: string): Check<readonly [T, T]> {

@@ -6,7 +6,7 @@
 
 import { requiredFields, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
 import { faultPlan } from "./faults.js";
-import { kinds, ms, unusedHold, type Of } from "./shape.js";
+import { kinds, ms, type Of } from "./shape.js";
 
 /** A group's number: 0 is the plan's own cluster, and the others are `shards.groups` in order. */
 const group = integer();
@@ -70,7 +70,7 @@ export type Damage = Of<typeof damage>;
  */
 const destruction = requiredFields({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
 
-const optional = { damages: listOf(damage, "damages"), destruction, holds: unusedHold };
+const optional = { damages: listOf(damage, "damages"), destruction };
 
 const fields = {
   count: integer(1, 64),
