@@ -248,11 +248,9 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
    * Charges the memory of a change that a group collects. Returns false if there is no room, so that the group's
    * changes are dropped.
    */
-  protected account(pending: Pending, group: Group, bytes: number): boolean {
+  protected account(pending: Pending, group: Group, count: number, bytes: number): boolean {
     this.budget.spend(LIST_STEPS);
-    // A group that has dropped its changes collects no more. False would tell its subscribers a second time.
-    if (group.changes === null) return true;
-    if (group.changes.length <= GUARANTEED_CHANGES) return true;
+    if (count <= GUARANTEED_CHANGES) return true;
     if (bytes > this.#memory.free || this.#freeHeapBytes < 0) {
       this.#changeMemory(pending, -group.bytes);
       return false;

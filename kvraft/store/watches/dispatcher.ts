@@ -10,6 +10,9 @@ import { Queue, type WorkBudget } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";
 import { RangeTree, type Range } from "./range-tree.js";
 
+/** The units of the budget that it costs to pass over a group that has dropped its changes. */
+const SKIP_COST = 1 / 8;
+
 /** The subscribers of one range. */
 export interface WatchGroup<S, C> extends Range {
   readonly subscribers: Set<S>;
@@ -53,11 +56,11 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
   protected abstract bytesOf(change: C, sharers: number): number;
 
   /**
-   * Called for each change of a key in a group's range. Returns false if the group now has too many changes. The
-   * dispatcher then drops them (`changes` becomes null), and calls `onMissed` for the subscribers. For that group's
-   * remaining changes it must return true, or the subscribers would be told again.
+   * Called for each change that a group collects, which then has `count` of them. Returns false if that is too many.
+   * The dispatcher then drops them (`changes` becomes null), collects no more for this revision, and calls `onMissed`
+   * for the subscribers.
    */
-  protected abstract account(pending: P, group: WatchGroup<S, C>, bytes: number): boolean;
+  protected abstract account(pending: P, group: WatchGroup<S, C>, count: number, bytes: number): boolean;
 
   /**
    * Delivers the collected changes of the groups that have not dropped them, and yields whenever the budget is spent.
@@ -133,8 +136,13 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
           touched.push(group);
         }
 
-        group.changes?.push(change as C);
-        const fits = this.account(pending, group, bytes);
+        if (group.changes === null) {
+          if (budget.spend(SKIP_COST)) yield;
+          continue;
+        }
+
+        group.changes.push(change as C);
+        const fits = this.account(pending, group, group.changes.length, bytes);
         if (!fits) {
           group.changes = null;
           yield* this.reportMissed(group.subscribers, pending.revision, pending.revision);

@@ -137,12 +137,9 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
   }
 
   /** One revision's changes under a prefix must fit into a reply, in bytes and in number. */
-  protected account(_pending: Published, group: Group, bytes: number): boolean {
-    // The group has already dropped its changes. Returning false again would tell its subscribers twice.
-    if (group.changes === null) return true;
-
+  protected account(_pending: Published, group: Group, count: number, bytes: number): boolean {
     group.bytes += bytes;
-    return group.bytes <= this.#maxReplyBytes && group.changes.length <= MAX_REVISION_CHANGES;
+    return group.bytes <= this.#maxReplyBytes && count <= MAX_REVISION_CHANGES;
   }
 
   protected *deliver({ revision }: Published, groups: readonly Group[]): Generator<void> {
