@@ -24,7 +24,7 @@ const START_MS = 30_000;
 const options = beginBenchmark({
   sides: [SIDES.join(), "kvraft's own clients; gRPC connections to its etcd port; the same to etcd, from the PATH"],
   clients: ["10000", "each has its own connection, and has made one put; ulimit -n must be a fifth higher"],
-  "client-release": [undefined, "takes the native clients from a release, from 0.13.0 on"],
+  "client-release": [undefined, "takes the native clients from a release, from 0.14.0 on"],
   settle: ["20", "seconds in which the connections become idle"],
   seconds: ["60", "the length of the measurement of CPU time"],
 });

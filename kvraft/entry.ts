@@ -1,7 +1,6 @@
 // The keys and changes that a Clerk returns to programs, and their conversion from the tuples on the wire
 // (commands.ts).
 
-import { belowServingVersion } from "./command-versions.js";
 import type { ChangeRow, EntryResult, RevisionRow, TimedKeyValue, Value } from "./commands.js";
 
 /** A key with its value and metadata. */
@@ -51,19 +50,9 @@ export function entryOf(row: TimedKeyValue | null): Entry | null {
 }
 
 /** Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it. */
-export function entryOfResult([, row, ttlMs, id]: EntryResult): Entry | null {
+export function wholeEntryOf([, row, ttlMs, id]: EntryResult): Entry | null {
   const entry = entryOf(row);
   return entry && addLeaseFields(entry, ttlMs, id);
-}
-
-/**
- * Like `entryOfResult`, for a call that returns the whole entry to the program.
- * @throws VersionError if it lacks the time left, as from 0.13.0 at cluster version 2. The key would look permanent.
- */
-export function wholeEntryOf(result: EntryResult): Entry | null {
-  const entry = entryOfResult(result);
-  if (entry?.ttlMs !== undefined && entry.remainingMs === undefined) throw belowServingVersion();
-  return entry;
 }
 
 function addLeaseFields(entry: Entry, ttlMs: number | undefined, id: number | undefined): Entry {

@@ -6,7 +6,7 @@
 // does not wait for absent servers. server/upgrader.ts runs the polls.
 //
 // A server serves only from `MIN_SERVING_VERSION` on, the *floor*. Below it, it replays, follows, votes and takes
-// snapshots (server/floor.ts). A leader raises an older log to the floor as soon as a majority supports that, because a
+// snapshots (server/floor.ts). A leader raises an older log to the floor as soon as a majority answers, because a
 // dead member could otherwise keep the cluster from ever serving.
 //
 // A node may run several consensus groups, each with its own log. The first group to raise the cluster version
@@ -49,8 +49,6 @@ export interface ClusterView {
    * the poll would not have shown that.
    */
   readonly hasUnpolledMembers?: (polled: MemberList) => Promise<boolean>;
-  /** Whether older members would not use this group either, so that a leader below the floor need not give way. */
-  readonly isDormant?: () => boolean;
 }
 
 /**
@@ -77,13 +75,10 @@ export const versionHold: Check<number> = Object.assign((value: unknown, field: 
   );
 }, positiveInteger);
 
-/**
- * Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's.
- */
-export function versionTooLow(needed: number, inForce: number, isCluster: boolean): string {
-  const [what, setting] = isCluster ? ["cluster version", "maxClusterVersion"] : ["state machine version", "maxRules"];
+/** Returns the message of a VersionError. */
+export function versionTooLow(needed: number, inForce: number): string {
   return (
-    `this call needs ${what} ${needed}, but version ${inForce} is in force; upgrade and start all nodes, and remove ` +
-    `${setting} if it is set. "kvraft status" shows the versions`
+    `this call needs state machine version ${needed}, but version ${inForce} is in force; upgrade and start all ` +
+    'nodes, and remove maxRules if it is set. "kvraft status" shows the versions'
   );
 }

@@ -164,7 +164,7 @@ export class ShardController {
    * Checks that a group replies and can join under its name, and returns its report. Unless `dryRun` is set, the group
    * then belongs to this store forever, and refuses the calls of unsharded clients. A mover does the same before it
    * gives a group its first shard.
-   * @throws GroupInUseError; VersionError if the group cannot hold shards, or its cluster version is too low.
+   * @throws GroupInUseError; VersionError if the group cannot hold shards.
    */
   async admit(group: ShardGroup, options: CallOptions & { readonly dryRun?: boolean } = {}): Promise<GroupReport> {
     checkOptions("admit", options, [...CALL_OPTIONS, "dryRun"]);

@@ -11,7 +11,7 @@
 // are part of the log format. Each constant whose name ends in `At` gives the positions of a tuple's fields.
 
 import { isBytes, isCount } from "../runtime/index.js";
-import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
+import { isCommandFor, isQuery, isShardKind, isStreamQuery, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
 import { MAX_SHARDS } from "./config.js";
 
@@ -248,7 +248,7 @@ export interface GroupReport {
   readonly isDiskFull?: true;
   /** The largest part that the group's log takes. */
   readonly partBytes: number;
-  /** The cluster version in force. */
+  /** The cluster version in force, which a mover of 0.14.0 checks. */
   readonly clusterVersion: number;
   readonly shards: readonly ShardReport[];
 }
@@ -256,11 +256,6 @@ export interface GroupReport {
 /** Returns whether a validated command or query is one of this file. */
 export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
   return typeof what !== "string" && isShardKind((what as ShardCommand)[0]);
-}
-
-/** Returns the cluster version that a validated command needs, whether it is one of this file or a plain write. */
-export function minVersionOfShardCommand(command: ShardCommand | WriteOp): number {
-  return minClusterVersion((command[0] === ShardKind.routed ? command[RoutedAt.inner] : command) as WriteOp);
 }
 
 const MAX_TEXT_LENGTH = 4096;

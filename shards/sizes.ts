@@ -2,22 +2,11 @@
 
 import type { KvStore } from "../kvraft/internal.js";
 import { MIN_SERVING_VERSION } from "../service/internal.js";
-import type { GroupReport, ShardReport } from "./protocol.js";
+import type { ShardReport } from "./protocol.js";
 
 export type ShardSizes = Pick<ShardReport, "bytes" | "heapBytes">;
 
 /** Returns the sizes that a store will have in a group. A store from an old backup counts its memory in another way. */
 export function sizesOf(store: KvStore): ShardSizes {
   return store.memoryIn(MIN_SERVING_VERSION);
-}
-
-/**
- * A group of 0.13.0 reports a shard's sizes under `packed`. Its `bytes` and `heapBytes` are for older cluster versions.
- */
-export function withPackedSizes(report: GroupReport): GroupReport {
-  const shards = report.shards.map(({ packed, ...shard }: ShardReport & { packed?: ShardSizes }) => ({
-    ...shard,
-    ...packed,
-  }));
-  return { ...report, shards };
 }

@@ -26,11 +26,10 @@ import { clip, describeValue } from "./text.js";
  * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The
  * proofs cover the exact bytes of both messages, so an attacker cannot force an older version.
  *
- * Versions 6 and 7 have the same messages. Release 0.13.0 speaks 6, and so do earlier ones that the handshake cannot
- * tell from it. Version 7 lets a later release refuse them all.
+ * Version 7 has the messages of version 6. It tells release 0.14.0 from earlier ones, which could get wrong results.
  */
 export const PROTOCOL_VERSION = 7;
-export const MIN_PROTOCOL_VERSION = 6;
+export const MIN_PROTOCOL_VERSION = 7;
 const MAGIC = "kvraft";
 /** The prefix of the handshake bytes that both sides sign or HMAC. It is the same in every protocol version. */
 const PROOF_LABEL = "kvraft 4";
@@ -286,7 +285,7 @@ const WelcomeAt = { proof: 0, advertised: 2, maxFrameBytes: 3, idleMs: 4, bootId
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
   const { proof, advertised, maxFrameBytes, idleMs, bootId } = welcome;
-  // The empty list in the welcome message is unused. It keeps the later fields where release 0.13.0 expects them.
+  // The empty list in the welcome message is unused. It keeps the later fields where release 0.14.0 expects them.
   const fields: unknown[] = [proof, [], advertised, maxFrameBytes, idleMs];
   if (bootId !== undefined) fields.push(bootId);
   return encode(fields);
@@ -359,14 +358,18 @@ function negotiate(who: string, min: unknown, max: unknown = min): number {
   const common = isCount(min) && isCount(max) ? Math.min(max, PROTOCOL_VERSION) : 0;
   if (common >= MIN_PROTOCOL_VERSION && common >= (min as number)) return common;
 
-  const bounds = min === max ? [min] : [min, max];
-  const theirs = bounds.map((bound) => describeValue(bound, MAX_QUOTED_LENGTH)).join(" to ");
-  const ours = `${MIN_PROTOCOL_VERSION} to ${PROTOCOL_VERSION}`;
+  const theirs = describeRange(min, max);
+  const ours = describeRange(MIN_PROTOCOL_VERSION, PROTOCOL_VERSION);
   const advice =
     common < MIN_PROTOCOL_VERSION
-      ? `upgrade ${who}. To upgrade from a release before 0.13.0, go through 0.13.0, or stop all nodes and clients first`
+      ? `upgrade ${who} to kvraft 0.14.0 or later. To upgrade older nodes, go through 0.14.0, or stop them all first`
       : "upgrade the side with the lower version";
   throw new RefusedError("version", `${who} speaks protocol version ${theirs}, the other side ${ours}; ${advice}`);
+}
+
+function describeRange(min: unknown, max: unknown): string {
+  const bounds = min === max ? [min] : [min, max];
+  return bounds.map((bound) => describeValue(bound, MAX_QUOTED_LENGTH)).join(" to ");
 }
 
 // Each of the following functions returns the field at position `at`, and throws a FrameError if it is invalid.

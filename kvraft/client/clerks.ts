@@ -13,7 +13,6 @@ import { makeCore, type ClerkOptions } from "./make-clerk.js";
 import { Known } from "./arguments.js";
 import { sizeOf } from "./request-size.js";
 import { ClientStreams } from "./watches/client-streams.js";
-import { VERSION_GATE } from "../command-versions.js";
 import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "../service-name.js";
 import type { StreamQuery } from "../stream-protocol.js";
@@ -44,7 +43,7 @@ export class Clerks implements AsyncDisposable {
    */
   constructor(servers: readonly ClientEnd[], options: ClerkOptions, makeRouter?: ClientOptions["makeRouter"]) {
     checkOptions("Clerks", options, Known.clerk);
-    this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE, makeRouter };
+    this.#options = { ...options, name: KV_SERVICE, servers, makeRouter };
     this.#batchers = new BatcherPool(this.#options, BATCHERS);
     this.#streamClient = new Client({ ...this.#options, sizeOf }, { pool: this.#batchers });
     this.#streams = new ClientStreams(this.#streamClient, options.runtime);

@@ -7,7 +7,6 @@
 
 import { forkRandom, ignoreExpected, type CallOptions, type Runtime } from "../../runtime/index.js";
 import { Client, ClosedError, type ClientInternals, type ClientOptions } from "../../service/internal.js";
-import { VERSION_GATE } from "../command-versions.js";
 import { LOCKS } from "../commands.js";
 import { checkKey } from "./arguments.js";
 import { checkCall, isWatchOrJob, returnsPromise } from "./call-table.js";
@@ -66,8 +65,7 @@ export class ClerkCore {
 
   constructor(newClerk: NewClerk, options: ClientOptions, { streams, ...parts }: ClerkParts = {}) {
     this.client = new Client(
-      // The gate holds back the requests that the cluster version does not allow yet.
-      { ...options, sizeOf, gate: VERSION_GATE },
+      { ...options, sizeOf },
       {
         ...parts,
         trustsCallOptions: true,

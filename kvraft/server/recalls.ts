@@ -10,8 +10,7 @@
 //     101 to 106     The *doubtful range*. The watch may come from the diverged replica, or may have just begun here.
 //     from ≥ 107     The watch cannot come straight from the diverged replica, and goes on.
 
-import type { Clock } from "../../runtime/index.js";
-import type { Compacted, ListResult } from "../commands.js";
+import type { ListResult } from "../commands.js";
 import { EventKind, type StreamEvent } from "../stream-protocol.js";
 
 /** The last recall, as a store keeps it. */
@@ -22,12 +21,7 @@ interface Recall {
   readonly revision: number;
   /** The last revision that the diverged replica may have served. It exceeds `revision` if that replica was ahead. */
   readonly served: number;
-  /** When this server learned of the recall, on its monotonic clock. */
-  readonly atMs: number;
 }
-
-/** The clients of a diverged leader have this long after a recall to send their next long poll to this server. */
-const RECALL_MS = 3000;
 
 /**
  * Returns the event that ends a watch on a stream, or undefined if the watch may go on. In the doubtful range, only a
@@ -42,21 +36,6 @@ export function recallEventFor(recall: Recall, id: number, from: number, isResum
   // and subscribes again with `isResumed` false.
   if (isResumed && from <= recall.served + 1) return [id, EventKind.compacted, recall.revision, oldest, recall.index];
   return undefined;
-}
-
-/**
- * Returns the result that ends a watch's long poll (the query `changes`), or undefined if the watch may go on. A poll
- * does not say whether its watch is new, so for `RECALL_MS` all polls in the doubtful range are ended. Their replies
- * wait until that time is over, or their clients would list in a tight loop.
- */
-export function recalledPoll(recall: Recall, from: number, clock: Clock): Compacted | Promise<Compacted> | undefined {
-  // A poll from 0 only asks where a new watch begins.
-  if (from === 0 || from > recall.served + 1) return undefined;
-  const compacted: Compacted = [recall.revision + 1];
-  if (from <= recall.revision) return compacted;
-
-  const leftMs = recall.atMs + RECALL_MS - clock.now();
-  return leftMs > 0 ? clock.sleep(leftMs).then(() => compacted) : undefined;
 }
 
 /** Adds the last recall to a page of a list, so that the client notices a recall between two pages. */

@@ -18,7 +18,6 @@ import { deadlineOf, givenTimeout, type Deadline } from "../client/deadline.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../health/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
-import { oldLeaderError } from "../protocol/old-leader.js";
 import { hasReason } from "../protocol/reasons.js";
 import { newestLeader, type Sample } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -100,8 +99,6 @@ const STALL_MS = 10_000;
 const RECONNECT_MS = 1500;
 /** How long a list waits for a silent node. While no node answers, a longer `timeoutMs` of the caller extends it. */
 const LIST_STALL_MS = 3000;
-/** A cluster that has just started raises its version within this time, if it can. */
-const VERSION_RISE_MS = 1500;
 const POLL_INTERVAL_MS = 100;
 
 /**
@@ -233,18 +230,13 @@ export class ClusterMembers {
       const samples = await this.#cluster.statuses(STATUS_TIMEOUT_MS);
       const answers = samples.flatMap(({ status }) => status ?? []);
       const leader = newestLeader(answers, USERS_GROUP);
-      const tooLow = oldLeaderError(samples);
-      call.state = tooLow?.message ?? `${NO_LEADER}. ${errorsOf(samples)}`;
+      call.state = `${NO_LEADER}. ${errorsOf(samples)}`;
 
       if (leader !== undefined && !call.isOver) {
         const accepted = await this.#ask(leader.id, request, call, deadline);
         if (accepted !== null) return { ...accepted, warnings: loneFounderWarnings(samples, accepted.target.members) };
       }
       if (call.isOver) giveUp();
-      // A refusal that may be temporary has a better reason than the version.
-      if (tooLow !== undefined && call.refusedAtMs === undefined && deadline.elapsedMs > VERSION_RISE_MS) {
-        throw Object.assign(tooLow, { maybeApplied: call.maybeApplied });
-      }
       return undefined;
     });
     return reply ?? giveUp();
@@ -262,8 +254,7 @@ export class ClusterMembers {
     });
     if (reply.ok) return reply.change as MemberReply;
 
-    const errorCode = "exactCode" in reply ? reply.exactCode : reply.code;
-    const refusal = REFUSALS.find((code) => code === errorCode);
+    const refusal = REFUSALS.find((code) => code === reply.code);
     if (refusal !== undefined) {
       call.refusedAtMs ??= clock.now();
       // A refusal may be temporary if a node is silent, or if the leader may not have reconnected to a node yet.

@@ -3,9 +3,7 @@
 // clusters of a sharded store.
 
 import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
-import { MIN_SERVING_VERSION, VersionError, versionTooLow } from "../../service/internal.js";
 import { DEFAULT_USER, parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
-import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
@@ -219,7 +217,6 @@ export class ClusterUsers {
     const { clientOf } = this.#cluster;
     const [sender, timeoutMs] = await this.#begin("users.remove", options);
     const { status } = await sender.read(timeoutMs);
-    checkRemembersRemovals(status);
     const before = await sender.#awaitMaps([status], timeoutMs);
     checkOwnsUsers(before);
 
@@ -305,17 +302,6 @@ export class ClusterUsers {
     });
     return [status, ...all];
   }
-}
-
-/**
- * Release 0.13.0 may serve at a cluster version that forgets a removed user, whose certificate then has the rights of
- * "default". @throws VersionError if such a node has a version in force that is lower than this release needs.
- */
-function checkRemembersRemovals({ groups, release }: NodeStatus): void {
-  const inForce = groups[USERS_GROUP]?.clusterVersion ?? 0;
-  // A node of this release may merely lag, and checks the version itself.
-  if (release === RELEASE || inForce >= MIN_SERVING_VERSION) return;
-  throw new VersionError(versionTooLow(MIN_SERVING_VERSION, inForce, /* isCluster */ true));
 }
 
 /** Returns the record of a user who gets no new secret. Only an explicit `overlapMs: 0` ends a running overlap. */

@@ -2,18 +2,10 @@
 // hashes its state, and then polls the nodes' statuses until every replica has a verdict. The replicas judge and repair
 // themselves, so a client that gives up changes nothing.
 
-import {
-  checkOptions,
-  CALL_OPTIONS,
-  InvalidArgumentError,
-  KvraftError,
-  poll,
-  withDeadline,
-} from "../../runtime/index.js";
+import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { CHECK_CUSTOM, DIFFERS_AGAIN, type Verdict } from "../protocol/comparison.js";
-import { oldLeaderError } from "../protocol/old-leader.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
 import { givenTimeout } from "../client/deadline.js";
 
@@ -86,11 +78,7 @@ async function run(
   signal: AbortSignal,
 ): Promise<Verification> {
   const { clock } = route;
-  const begun = await route.begin().catch(async (error: unknown) => {
-    const lacksLeader = error instanceof KvraftError && error.code === "UNAVAILABLE";
-    throw (lacksLeader ? oldLeaderError(await route.statuses().catch(() => [])) : undefined) ?? error;
-  });
-  const indexes = Object.entries(begun);
+  const indexes = Object.entries(await route.begin());
 
   // Each round updates one watch for each replica, by node and group. `poll` repeats a round that returns false, and
   // resolves to the outcomes once no replica is still working.

@@ -6,7 +6,7 @@
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";
-import { CLUSTER_VERSION, MIN_SERVING_VERSION } from "../../service/internal.js";
+import { CLUSTER_VERSION } from "../../service/internal.js";
 import { NO_INODES } from "../../storage/index.js";
 import { RELEASE } from "../config/release.js";
 import { loneFounderWarnings } from "./lone-founders.js";
@@ -413,12 +413,6 @@ function versionNotes(status: NodeStatus, newest: number): Finding[] {
     return note(
       `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
     );
-  }
-  if (maxClusterVersion < MIN_SERVING_VERSION) {
-    const text =
-      `node ${id} allows only cluster version ${maxClusterVersion}, so nodes of release ${RELEASE} hand it the ` +
-      `leadership until a majority allows version ${MIN_SERVING_VERSION}`;
-    return [{ severity: "warning", text, advice: "upgrade it, and remove maxClusterVersion if it is set", node: id }];
   }
   if (maxClusterVersion >= newest) return [];
   const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;

@@ -2,7 +2,6 @@
 // without an outage. `kvraft status --can-stop` and `members.list` use it.
 
 import { poll, type Clock } from "../../runtime/index.js";
-import { VersionError } from "../../service/internal.js";
 import { ConfigError } from "../config/error.js";
 import { allGroups, type NodeStatus, type Sample } from "../protocol/status.js";
 import { groupViews, memberOf } from "./group-views.js";
@@ -40,7 +39,6 @@ export async function checkReadiness(
   const targets = new Map<string, number>();
   const checkOnce = async (): Promise<Health> => {
     const samples = await sample();
-    checkReleases(samples);
     // Each group keeps its first target.
     for (const [group, index] of commitIndexes(samples)) if (!targets.has(group)) targets.set(group, index);
     return healthOf(samples, targets);
@@ -58,17 +56,6 @@ export async function checkReadiness(
     });
   }
   return health;
-}
-
-/** @throws VersionError if a node's status lacks what the health depends on, as before release 0.12.0. */
-export function checkReleases(samples: readonly Sample[]): void {
-  for (const { id, status } of samples) {
-    if (Object.values(allGroups(status)).every((group) => "membersInEffect" in group)) continue;
-    throw new VersionError(
-      `node ${id} runs release ${status?.release ?? "0.1.0"}, which is too old for this one; use that release's command, ` +
-        "and see kvraft/docs/operate/older-data.md for the upgrade",
-    );
-  }
 }
 
 /** Whether some node answers, but has a problem or lacks a link. A node that does not answer is not waited for. */

@@ -12,14 +12,12 @@ import {
   type Waiting,
 } from "../../service/internal.js";
 import type { LinkOptions } from "../client/link.js";
-import { USERS_GROUP } from "../config/settings.js";
 import { GroupClient } from "./group/client.js";
 import { type Group } from "./group/group.js";
 import { withFailFast, untilClosed } from "../client/ends.js";
 import type { Peers } from "./peers/peers.js";
 import { GROUP_SERVICE } from "../protocol/group-routes.js";
 import { StoreRoutes } from "../client/store-routes.js";
-import { SystemClient } from "./users/system-client.js";
 import { PooledClient } from "./pooled-client.js";
 
 export interface OwnClientsOptions {
@@ -95,8 +93,7 @@ export class OwnClients {
 
       const versionGate = { minRules: (command: unknown) => group.stateMachine?.minRules?.(command) };
       const clientOptions = { name: GROUP_SERVICE, servers: this.#serversUnlessClosing(group), gate: versionGate };
-      const Client = group.name === USERS_GROUP ? SystemClient : GroupClient;
-      return new Client(group, { ...this.#commonOptions(group), ...clientOptions });
+      return new GroupClient(group, { ...this.#commonOptions(group), ...clientOptions });
     });
   }
 

@@ -4,7 +4,7 @@
 // command therefore borrows a client of its own, and all of those share one pool of batchers, as the clerks of a
 // process do. A batcher combines the calls of several clients into one request.
 
-import { KV_SERVICE, sizeOf, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
+import { KV_SERVICE, sizeOf, type StoreClient } from "../../kvraft/internal.js";
 import type { Query, QueryResult, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { closeOptionsOf, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
@@ -46,7 +46,7 @@ export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResul
   #heavyUntil = -Infinity;
 
   constructor(servers: readonly ClientEnd[], common: Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">) {
-    const options = { ...common, name: KV_SERVICE, servers, gate: VERSION_GATE, sizeOf };
+    const options = { ...common, name: KV_SERVICE, servers, sizeOf };
     const slowWriteBatchers = (): number => (this.#clock.now() < this.#heavyUntil ? BATCHERS : SLOW_WRITE_BATCHERS);
     const pool = new BatcherPool(options, BATCHERS, slowWriteBatchers);
     super(options, { pool });

@@ -8,7 +8,7 @@ import { Internal } from "../../runtime/index.js";
 import type { Member } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { resolveLimits } from "../../transport/index.js";
-import { MIN_SERVING_VERSION, type ClusterView } from "../../service/internal.js";
+import type { ClusterView } from "../../service/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { stateLimitsOf } from "../config/state-limits.js";
 import { engineOptionsOf } from "./group/config.js";
@@ -20,7 +20,6 @@ import { needsListing } from "./joining/member-state.js";
 import { scrubIdentity } from "./files/repair.js";
 import type { Membership } from "./membership/membership.js";
 import type { NodeParts } from "./parts.js";
-import { isSystemDormant } from "./status.js";
 import { describeFounding } from "../protocol/founding.js";
 
 /** This value of `maxRaftState` turns snapshots off. */
@@ -64,8 +63,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       maxSessions: config.maxSessions,
       limits: stateLimitsOf(config, runtime),
       maxClusterVersion: config.maxClusterVersion,
-      clusterView: isVisible ? node.clusterView : { ...node.clusterView, isDormant: () => isSystemDormant(node) },
-      onOldMember: (id, version) => node.logger.warn({ group, peer: id }, describeHandover(id, version)),
+      clusterView: node.clusterView,
     },
     integrity: {
       intervalMs: config.verifyInterval,
@@ -146,13 +144,6 @@ function stateOptionsOf(node: GroupParts, group: string): GroupOptions["state"] 
 
   const { guard, audit } = node.access;
   return { kind: "kv", guard: node.users === null ? undefined : guard, audit, settings: node.config };
-}
-
-function describeHandover(id: number, maxClusterVersion: number): string {
-  return (
-    `handing the leadership to node ${id}, which allows only cluster version ${maxClusterVersion}: this node serves ` +
-    `from version ${MIN_SERVING_VERSION} on, which needs a majority; upgrade node ${id}, and remove maxClusterVersion there`
-  );
 }
 
 /**

@@ -71,8 +71,6 @@ export type AdminReply =
   | {
       readonly ok: false;
       readonly code: string;
-      /** The error's own code, if `code` is a more general one. Release 0.13.0 sends NODE_TOO_SMALL in this way. */
-      readonly exactCode?: string;
       readonly message: string;
       readonly leader: number | null;
     };
@@ -113,8 +111,8 @@ export interface MeetReply {
   readonly incarnation: string;
   /** The replying node's record of the caller, after this call. */
   readonly known: KnownPeer;
-  /** Whether the replying node may vote. Release 0.13.0 omits it. */
-  readonly isAdmitted?: boolean;
+  /** Whether the replying node may vote. */
+  readonly isAdmitted: boolean;
 }
 
 /** A node's persistent record of one peer. */
@@ -131,24 +129,23 @@ export interface KnownPeer {
 /**
  * Creates the service with which nodes introduce themselves. Only peers may call it. The caller of `Meet` sends:
  * - its own `id` and `incarnation`;
- * - `replace`, which makes this node overwrite the incarnation that it has recorded for the caller. Only release 0.13.0
- *   sets it, after it has checked that no vote or commit depends on the data that it has lost;
+ * - false, which is unused, but which a node of 0.14.0 requires;
  * - optionally `meant`, the incarnation that it has recorded for this node. By that, a new node recognizes a call
  *   that is meant for an earlier node at its address.
  */
 export function makePeerService(
-  meet: (id: number, incarnation: string, replace: boolean, meant?: string) => Promise<MeetReply>,
+  meet: (id: number, incarnation: string, meant?: string) => Promise<MeetReply>,
 ): Service {
   return makeService(PEER_SERVICE, {
     Meet: (args: unknown, caller): Promise<MeetReply> => {
-      const [id, incarnation, replace, meant] = Array.isArray(args) ? (args as unknown[]) : [];
-      if (typeof id !== "number" || typeof incarnation !== "string" || typeof replace !== "boolean") {
-        throw new InvalidArgumentError("malformed request: expected a node id, an incarnation and a boolean");
+      const [id, incarnation, , meant] = Array.isArray(args) ? (args as unknown[]) : [];
+      if (typeof id !== "number" || typeof incarnation !== "string") {
+        throw new InvalidArgumentError("malformed request: expected a node id and an incarnation");
       }
       if (caller !== undefined && caller.name !== String(id)) {
         throw new InvalidArgumentError(`node "${caller.name}" cannot introduce node ${id}`);
       }
-      return meet(id, incarnation, replace, typeof meant === "string" ? meant : undefined);
+      return meet(id, incarnation, typeof meant === "string" ? meant : undefined);
     },
   });
 }

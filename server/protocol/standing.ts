@@ -35,12 +35,12 @@ export interface Standing {
   readonly callsAt: string | null;
   /** Whether the node leads a group. */
   readonly isLeading: boolean;
-  /** Whether the node knows a leader of some group. Release 0.13.0 omits this and the next two fields. */
-  readonly hasLeader?: boolean;
+  /** Whether the node knows a leader of some group. */
+  readonly hasLeader: boolean;
   /** Whether it has known one since its process started. */
-  readonly hasKnownLeader?: boolean;
+  readonly hasKnownLeader: boolean;
   /** The floor of the latest restore that the node has outlived, or 0; see ../node/joining/succession.ts. */
-  readonly outlivedFloor?: number;
+  readonly outlivedFloor: number;
   /** Whether the node may take part in consensus with its data directory. */
   readonly isAdmitted: boolean;
   /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */
@@ -51,8 +51,6 @@ export interface Standing {
   readonly memory?: { readonly heapBytes: number; readonly memoryBytes: number };
   /** Whether the node became a member by being added, and not by bootstrapping. */
   readonly hasJoined: boolean;
-  /** The lowest cluster version among the node's groups. Only release 0.13.0 reads it. */
-  readonly clusterVersion: number;
   /** The incarnation under which the node knows the caller, from their first meeting, or null if they have not met. */
   readonly known: string | null;
   /** The committed and the latest members of each of its groups. */

@@ -1,4 +1,4 @@
-import { Internal, InvalidArgumentError } from "../../runtime/index.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
 import { VersionError } from "../errors.js";
 import { OkReplyAt, Status } from "../messages.js";
 import { versionTooLow, type VersionReport } from "../versions.js";
@@ -36,12 +36,8 @@ export class VersionCheck {
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
    */
   async check(calls: readonly Call[]): Promise<boolean> {
-    // kvraft's own state machines use the cluster version as their version. A shared store whose owner runs 0.13.0
-    // raises that version only on demand, so the request then also says which version the calls need.
     const isForLeader = true;
-    const usesClusterVersion = this.#options.gate?.followsClusterVersion === true;
-    const args = usesClusterVersion ? [isForLeader, this.#neededBy(calls)] : [isForLeader];
-    const reply = await this.#rpc.send(this.#options.methods.rules, args);
+    const reply = await this.#rpc.send(this.#options.methods.rules, [isForLeader]);
     if (reply?.[0] !== Status.ok) return false;
 
     // Read `servers` only now, because member discovery may have replaced the list during the request.
@@ -52,14 +48,9 @@ export class VersionCheck {
 
     for (const call of calls.filter(this.isTooNew)) {
       const needed = this.#minVersionOrFail(call);
-      const why = versionTooLow(needed, servers.rules, usesClusterVersion);
-      fail(call, new VersionError(why));
+      fail(call, new VersionError(versionTooLow(needed, servers.rules)));
     }
     return true;
-  }
-
-  #neededBy(calls: readonly Call[]): number {
-    return calls.reduce((highest, call) => Math.max(highest, this.#minVersionOrFail(call)), 0);
   }
 
   /**
@@ -68,11 +59,9 @@ export class VersionCheck {
    */
   #minVersionOrFail(call: Call): number {
     const { gate } = this.#options;
-    if (call.isOver) return 0;
+    if (call.isOver || !call.isCommand) return 0;
     try {
-      const what = call.what as never;
-      if (call.isCommand) return gate?.minRules?.(what) ?? 0;
-      return gate?.[Internal.minQueryRules]?.(what) ?? 0;
+      return gate?.minRules?.(call.what as never) ?? 0;
     } catch (cause) {
       fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
       return 0;

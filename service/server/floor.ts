@@ -1,7 +1,7 @@
 // Holds a leader's proposals and reads until its log has reached `MIN_SERVING_VERSION` (../versions.ts).
 //
 // Every proposal and every read barrier passes `Rsm`, which asks `Floor` first. So no other code has to work at an
-// older cluster version, and no new command enters a log that an older release may still have to read.
+// older cluster version.
 
 export class Floor {
   /** Called when the leader begins to hold callers. */

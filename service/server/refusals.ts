@@ -8,7 +8,7 @@ import { HANDLER_FAILED, Status, type Denial, type Reply } from "../messages.js"
 import type { Guard } from "./options.js";
 import type { StateMachine } from "../state-machine.js";
 import type { Read, Write } from "./steps.js";
-import { CLUSTER_VERSION, FIRST_RULES, versionTooLow } from "../versions.js";
+import { FIRST_RULES, versionTooLow } from "../versions.js";
 
 /** An error's text is cut at this length, because a reply may repeat it for each command of its request. */
 const MAX_CAUSE_LENGTH = 200;
@@ -72,34 +72,26 @@ export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, requ
  */
 export function refuseTooNew<C>(
   id: number,
-  machine: Pick<StateMachine<C, unknown>, "minRules" | "followsClusterVersion">,
+  machine: Pick<StateMachine<C, unknown>, "minRules">,
   machineVersion: number,
   slots: readonly Slot<C>[],
 ): Reply | null {
   // A log without a version entry counts as being of the first version.
   const version = Math.max(machineVersion, FIRST_RULES);
-  // The version of a machine that `followsClusterVersion` is the cluster version. If that is the newest one of this
-  // release, no command can need more.
-  if (machine.minRules === undefined || (machine.followsClusterVersion && version >= CLUSTER_VERSION)) return null;
+  if (machine.minRules === undefined) return null;
 
   const denials: Denial[] = [];
   for (const [index, slot] of slots.entries()) {
     try {
       const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
       if (needed <= version) continue;
-      const message = versionTooLow(needed, version, /* isCluster */ machine.followsClusterVersion === true);
+      const message = versionTooLow(needed, version);
       denials.push([index, message, /* isVersion */ true]);
     } catch (cause) {
       denials.push(denialOfThrow(index, "minRules", cause));
     }
   }
   return denials.length === 0 ? null : [Status.denied, id, denials];
-}
-
-/** Returns the reply that refuses all queries of a client which is too old (`isReadOfOldClient` in steps.ts). */
-export function refuseOldClient(id: number, queries: readonly unknown[]): Reply {
-  const message = "this client runs kvraft 0.6.0 or older, which the cluster no longer serves; upgrade the client";
-  return [Status.denied, id, queries.map((_, index): Denial => [index, message, /* isVersion */ true])];
 }
 
 /** Converts an error of the log to a reply. Rethrows any other error. */

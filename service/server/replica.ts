@@ -124,7 +124,6 @@ export class ServiceReplica<C = unknown, R = unknown, Q = unknown, A = unknown> 
       view: options.clusterView ?? { isNew: () => startedWithEmptyLog, reachedVersion: () => FIRST_CLUSTER_VERSION },
       inForce: () => this.versions,
       isEmpty: () => this.lastApplied === 0,
-      onOldMember: options.onOldMember,
       propose: ({ cluster, rules }) => this.rsm.submitVersions([EntryKind.rules, ...clusterTag(cluster), rules]),
     });
   }

@@ -59,15 +59,6 @@ export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery:
   return { kind: "read", calls, caller, isLongPoll: longPollFlag === true };
 }
 
-/**
- * Whether a read comes from a client of release 0.6.0 or older, which sends false instead of null for an ordinary read.
- * Such a client goes on sending writes while a query waits at the server, so the query could see those later writes.
- */
-export function isReadOfOldClient(args: unknown): boolean {
-  const [, longPollFlag] = Array.isArray(args) ? (args as unknown[]) : [];
-  return longPollFlag === false;
-}
-
 function withUndefined(queries: unknown, positions: readonly unknown[]): unknown {
   if (!Array.isArray(queries)) return queries;
   const absent = new Set(positions);

@@ -26,8 +26,6 @@ export interface UpgraderOptions {
   readonly inForce: () => Versions;
   /** Whether no entry has been applied yet. */
   readonly isEmpty: () => boolean;
-  /** Called before this server gives up its leadership to a member that keeps the log below the floor. */
-  readonly onOldMember: ((id: number, maxClusterVersion: number) => void) | undefined;
   /** Resolves once a version entry is applied. */
   readonly propose: (versions: Versions) => Promise<unknown>;
 }
@@ -48,10 +46,10 @@ function maxClusterOf([, maxCluster]: VersionReport): number {
   return maxCluster;
 }
 
-/** Whether this server and the voters that support the floor are a majority of the voters. */
-function canReachFloor(answers: readonly Answer[], peers: readonly Peer[]): boolean {
-  const supporters = answers.filter(({ isVoter, report }) => isVoter && maxClusterOf(report) >= MIN_SERVING_VERSION);
-  return isMajority(supporters.length, peers.filter(({ isVoter }) => isVoter).length);
+/** Whether this server and the voters that have answered are a majority of the voters. */
+function isVoterMajority(answers: readonly Answer[], peers: readonly Peer[]): boolean {
+  const isVoter = (peer: Peer): boolean => peer.isVoter;
+  return isMajority(answers.filter(isVoter).length, peers.filter(isVoter).length);
 }
 
 /** Returns the highest cluster version that all of the reporting servers support. */
@@ -160,9 +158,8 @@ export class Upgrader {
     const allowed = this.#allowedVersions(reports, peers.length);
     let cluster = hasUnpolledMembers ? this.#adoptedVersion(reports, peers.length) : allowed.cluster;
     if (cluster < MIN_SERVING_VERSION) {
-      // The followers would commit the entry even if they cannot apply it, and then stop. So a majority must be able
-      // to.
-      if (!canReachFloor(answers, peers)) return await this.#giveWay(answers);
+      // Every member supports the floor. But a new cluster may go higher, which only a majority's answers can show.
+      if (!isVoterMajority(answers, peers)) return;
       cluster = MIN_SERVING_VERSION;
     }
     if (cluster <= current.cluster && allowed.rules <= current.rules) return;
@@ -178,17 +175,6 @@ export class Upgrader {
       return report !== undefined && isCount(maxClusterOf(report)) ? [{ ...peer, report }] : [];
     };
     return (await Promise.all(peers.map(ask))).flat();
-  }
-
-  /**
-   * Hands the leadership to a voter that does not support the floor, if one has answered, because that one can serve.
-   */
-  async #giveWay(answers: readonly Answer[]): Promise<void> {
-    const { log, onOldMember, view } = this.#options;
-    const old = answers.find(({ isVoter, report }) => isVoter && maxClusterOf(report) < MIN_SERVING_VERSION);
-    if (old === undefined || view.isDormant?.() === true) return;
-    onOldMember?.(old.id, maxClusterOf(old.report));
-    await log.transferLeadership(old.id);
   }
 
   /** Returns the cluster version that this group need not choose, because it or another group has reached it. */

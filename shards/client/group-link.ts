@@ -2,10 +2,9 @@
 
 import { ignoreExpected, Internal } from "../../runtime/index.js";
 import { BatcherPool, Client, type ChangingServers, type ClientOptions } from "../../service/internal.js";
-import { KV_SERVICE, minVersionOfQuery, sizeOf, type Query, type WriteOp } from "../../kvraft/internal.js";
+import { KV_SERVICE, sizeOf } from "../../kvraft/internal.js";
 import type { ShardGroup } from "../config.js";
 import type { GroupEnds, ShardOptions } from "../options.js";
-import { minVersionOfShardCommand, RoutedAt, type Routed } from "../protocol.js";
 
 export type LinkOptions = Pick<ShardOptions, "endsOf" | "runtime" | "maxBytes" | "onWaiting">;
 
@@ -17,13 +16,6 @@ export type GroupClient = Client<unknown, unknown, unknown>;
  * too small.
  */
 const BATCHERS = 2;
-
-/** Says which cluster version ("rules") each routed call needs. */
-export const ROUTED_GATE: ClientOptions["gate"] = {
-  minRules: (command: Routed<WriteOp>) => minVersionOfShardCommand(command),
-  [Internal.minQueryRules]: (query: Routed<Query>) => minVersionOfQuery(query[RoutedAt.inner]),
-  followsClusterVersion: true,
-};
 
 /** The connections and sessions of one process at one group. Its calls survive a change of the group's addresses. */
 export class GroupLink {
@@ -37,14 +29,14 @@ export class GroupLink {
   readonly #options: LinkOptions;
   readonly #clientOptions: ClientOptions;
 
-  constructor(group: ShardGroup, options: LinkOptions, gate?: ClientOptions["gate"]) {
+  constructor(group: ShardGroup, options: LinkOptions) {
     const { runtime, maxBytes, onWaiting } = options;
     this.#group = group;
     this.#options = options;
     this.#ends = options.endsOf(group);
     const servers = Object.assign([...this.#ends], { ids: (this.#ends as Partial<ChangingServers>).ids });
     this.#clientOptions = { name: KV_SERVICE, servers, runtime, sizeOf };
-    this.pool = new BatcherPool({ ...this.#clientOptions, ...(maxBytes && { maxBytes }), onWaiting, gate }, BATCHERS);
+    this.pool = new BatcherPool({ ...this.#clientOptions, ...(maxBytes && { maxBytes }), onWaiting }, BATCHERS);
     this.#follow(this.#ends);
   }
 

@@ -2,8 +2,7 @@
 
 import { getOrMake, type CallOptions } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
-import { MIN_SERVING_VERSION, VersionError } from "../../service/internal.js";
-import { VERSION_GATE } from "../../kvraft/internal.js";
+import { VersionError } from "../../service/internal.js";
 import { GroupLink, type GroupClient, type LinkOptions } from "../client/group-link.js";
 import type { ShardGroup } from "../config.js";
 import { GroupInUseError, MoveBlockedError } from "../errors.js";
@@ -17,7 +16,6 @@ import {
   type ShardQuery,
   type ShardReport,
 } from "../protocol.js";
-import { withPackedSizes } from "../sizes.js";
 
 export class Groups {
   readonly #options: LinkOptions;
@@ -41,7 +39,7 @@ export class Groups {
   /** @throws VersionError if the group's servers cannot hold shards, as those of `startKVServer`. */
   async report(group: ShardGroup, options: CallOptions): Promise<GroupReport> {
     try {
-      return withPackedSizes(await this.query<GroupReport>(group, [ShardKind.report], options));
+      return await this.query<GroupReport>(group, [ShardKind.report], options);
     } catch (error) {
       if (!(error instanceof RemoteError && error.code === "HANDLER_FAILED")) throw error;
       throw new VersionError(`group ${group.name} cannot hold shards (${error.message}); upgrade all its nodes`);
@@ -57,7 +55,6 @@ export class Groups {
     const report = await this.report(group, options);
     checkMember(state, group, report);
     if (report.member !== null) return report;
-    checkVersion(group, report);
     await this.submit(group, [ShardKind.enroll, [store.id, group.name], config.shards.length, store.address], options);
     // The next report shows the reason if the group has refused.
     return this.enroll(state, group, options);
@@ -94,19 +91,10 @@ export class Groups {
   }
 
   #clientOf(group: ShardGroup): GroupClient {
-    const link = getOrMake(this.#links, group.name, () => new GroupLink(group, this.#options, VERSION_GATE));
+    const link = getOrMake(this.#links, group.name, () => new GroupLink(group, this.#options));
     link.update(group);
     return link.newClient();
   }
-}
-
-/** Checks that a group can take part in a move. Only nodes of 0.13.0 report a lower version. @throws VersionError */
-export function checkVersion({ name }: ShardGroup, { clusterVersion }: GroupReport): void {
-  if (clusterVersion >= MIN_SERVING_VERSION) return;
-  throw new VersionError(
-    `group ${name} runs at cluster version ${clusterVersion}, but shards move only at version ${MIN_SERVING_VERSION} ` +
-      "or later; remove maxClusterVersion from its nodes, and upgrade them",
-  );
 }
 
 /** Checks that a group is this member of the store, or can become it. @throws GroupInUseError */

@@ -17,7 +17,7 @@ import { followsOldRule } from "../../service/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
 import { discardUnsupported } from "./old/arrivals.js";
-import { MAP_EPOCH, MAP_SHARD, minVersionOfShardCommand, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
+import { MAP_EPOCH, MAP_SHARD, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
 import { isRepairCommand, RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
 import { groupSnapshot, RestoredGroup, type SavedSlot } from "./group-snapshot.js";
@@ -115,10 +115,6 @@ export class GroupStore extends KvStore {
 
   isInShard(key: string, shard: number): boolean {
     return shard === MAP_SHARD || this.#shardOf(folderOf(key), (this.enrollment as Enrollment).count) === shard;
-  }
-
-  override minRules(op: WriteOp | ShardCommand): number {
-    return minVersionOfShardCommand(op);
   }
 
   override onRules(clusterVersion: number): void {

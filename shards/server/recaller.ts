@@ -69,14 +69,13 @@ export class Recaller {
     if (index <= this.#latest) return;
     this.#latest = index;
 
-    const { clock, plain, shards } = this.#options;
-    const atMs = clock.now();
+    const { plain, shards } = this.#options;
     const divergedRevisions = new Map(revisions);
     for (const [shard, store] of this.#stores()) {
       // Wrong data may have been served up to this revision, or beyond it if the diverged replica was ahead.
       const { revision } = store;
       const served = Math.max(revision, divergedRevisions.get(shard) ?? 0);
-      store.hooks.recall = { index, revision, served, atMs };
+      store.hooks.recall = { index, revision, served };
     }
 
     plain.releaseWatches();

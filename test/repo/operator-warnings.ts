@@ -25,7 +25,6 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     "closed for an error": REFUSED,
   },
 
-  "server/node/start-group.ts": { describeHandover: "The older node serves, and this one writes nothing." },
   "server/node/assembly.ts": {
     "maxConnections is lowered": "Connections beyond the lower limit are refused.",
     "no reply yet": ONLY_WAITS,

@@ -1,32 +1,28 @@
-// A leader serves only from `MIN_SERVING_VERSION` on. Servers whose reply to the poll is forged stand for an old
-// release.
+// A leader serves only from `MIN_SERVING_VERSION` on.
 import { describe, expect, test } from "vitest";
 
 import { Client, makePaxos, makeRaft, Network, Persister, Server, simulate } from "../../index.js";
 import type { Runtime } from "../../runtime/index.js";
-import { EntryKind, MIN_SERVING_VERSION, ReplicatedService, ServiceReplica, Status } from "../../service/internal.js";
+import { EntryKind, MIN_SERVING_VERSION, ReplicatedService, ServiceReplica } from "../../service/internal.js";
 import { SEED } from "../harness/runner/depth.js";
 
 const NAME = "Sum";
-const OLD_VERSION = 5;
 
 /** What the other servers hear if they poll a server. */
-type Voice = "current" | "old" | "silent";
+type Voice = "current" | "silent";
 
 class Servers {
   readonly voices: Voice[];
   readonly all: ReplicatedService<number, number, null, number>[];
   /** The kinds of the entries that any server has proposed. */
   readonly proposed: number[] = [];
-  /** Pairs of a leader and the old member to which it has given way. */
-  readonly handovers: number[][] = [];
   readonly client: Client<number, number, null, number>;
   readonly #runtime: Runtime;
 
   constructor(runtime: Runtime, makeLog: typeof makeRaft, count: number, voice: Voice) {
     const network = new Network(runtime);
     const ids = Array.from({ length: count }, (_, id) => id);
-    const endsOf = (from: string) => ids.map((to) => this.#forged(network.makeEnd(`${from}-${to}`, `s${to}`), to));
+    const endsOf = (from: string) => ids.map((to) => this.#muted(network.makeEnd(`${from}-${to}`, `s${to}`), to));
     this.#runtime = runtime;
     this.voices = ids.map(() => voice);
     this.all = ids.map((me) => {
@@ -40,7 +36,6 @@ class Servers {
         maxRaftState: -1,
         runtime,
         engine: (options) => this.#recording(makeLog(options)),
-        onOldMember: (id) => this.handovers.push([me, id]),
       });
       const server = new ReplicatedService(replica);
       network.addServer(`s${me}`, new Server(server.raft.service, server.service));
@@ -49,10 +44,10 @@ class Servers {
     this.client = new Client({ name: NAME, servers: endsOf("client"), runtime });
   }
 
-  #forged(end: ReturnType<Network["makeEnd"]>, to: number) {
+  #muted(end: ReturnType<Network["makeEnd"]>, to: number) {
     const call = (method: string, args: unknown) => {
       if (method !== `${NAME}.Rules` || this.voices[to] === "current") return end.call(method, args);
-      return Promise.resolve(this.voices[to] === "old" ? [Status.ok, to, [1, OLD_VERSION, false, 0]] : null);
+      return Promise.resolve(null);
     };
     return { call } as typeof end;
   }
@@ -84,7 +79,7 @@ describe.each([
     simulate({ seed: SEED, limitMs: 60_000 }, (runtime) => tell(new Servers(runtime, makeLog, count, voice), runtime));
 
   test(
-    "holds writes, reads and its own entries until a majority supports the floor",
+    "holds writes, reads and its own entries until a majority has answered",
     story(5, "silent", async (servers, { clock }) => {
       const leader = await servers.leader();
       const [first, second] = servers.all.flatMap(({ raft }, id) => (raft === leader.raft ? [] : id));
@@ -99,7 +94,7 @@ describe.each([
 
       servers.voices[first!] = "current";
       await clock.sleep(5000);
-      expect([settled, servers.proposed, servers.handovers]).toEqual([[], [], []]);
+      expect([settled, servers.proposed]).toEqual([[], []]);
 
       servers.voices[second!] = "current";
       expect((await Promise.all(calls))[2]).toBe(MIN_SERVING_VERSION);
@@ -123,29 +118,6 @@ describe.each([
       await expect(aborted).rejects.toMatchObject({ code: "ABORTED" });
       leader.raft.stepDown();
       await expect(held).rejects.toMatchObject({ code: "NOT_LEADER" });
-    }),
-  );
-
-  test(
-    "hands over to an old voter if it has no majority without that one",
-    story(3, "silent", async (servers, { clock }) => {
-      const { id } = (await servers.leader()).raft;
-      const old = (id + 1) % 3;
-      servers.voices[old] = "old";
-      await clock.sleep(3000);
-      expect((await servers.leader()).raft.id).toBe(old);
-      expect([servers.proposed, servers.handovers]).toEqual([[], [[id, old]]]);
-    }),
-  );
-
-  test(
-    "overrides the hold of a minority",
-    story(3, "silent", async (servers) => {
-      const { id } = (await servers.leader()).raft;
-      servers.voices[(id + 1) % 3] = "old";
-      servers.voices[(id + 2) % 3] = "current";
-      expect(await servers.client.submit(5)).toBe(5);
-      expect(servers.handovers).toEqual([]);
     }),
   );
 });

@@ -1,10 +1,7 @@
 import { onTestFinished, vi } from "vitest";
 
-import { decode, encode } from "../../runtime/index.js";
-import { Status } from "../../service/messages.js";
 import { ShardMap } from "../../shards/map.js";
-import { ShardKind } from "../../shards/protocol.js";
-import type { ShardScene, Tap } from "../harness/sim/shard-story.js";
+import type { ShardScene } from "../harness/sim/shard-story.js";
 
 /** Small log entries make a shard travel in many parts. */
 export const inParts = () => ({ config: { maxEntryBytes: 1000 } });
@@ -33,13 +30,4 @@ export function recordMovesAsFreezeFirst(): void {
     return isRecorded && !isLive;
   });
   onTestFinished(() => spy.mockRestore());
-}
-
-/** Returns a tap that changes each report of one group. */
-export function withReports(name: string, change: (report) => unknown): Tap {
-  return async (group, method, args, send) => {
-    const reply = await send();
-    const isReport = group === name && method.endsWith("Ask") && args[0][0][0] === ShardKind.report;
-    return isReport && reply?.[0] === Status.ok ? reply.with(2, [encode(change(decode(reply[2][0])))]) : reply;
-  };
 }

@@ -7,8 +7,6 @@ import { NO_LIMITS } from "../../service/internal.js";
 import { planAbandon } from "../../shards/abandon/plan.js";
 import { firstConfig, joinGroups } from "../../shards/index.js";
 import { sizesOf, type GroupReport, type ShardMapState } from "../../shards/internal.js";
-import { shardStory } from "../harness/sim/shard-story.js";
-import { withReports } from "./moves.js";
 
 function storeAt(rules: number): KvStore {
   const store = new KvStore();
@@ -20,27 +18,6 @@ test("a store from an old backup has the sizes that it will have in a group", ()
   const { bytes, heapBytes } = storeAt(6);
   expect(sizesOf(storeAt(3))).toEqual({ bytes, heapBytes });
 });
-
-test(
-  "a move from a group of 0.13.0 checks the size that the target counts",
-  { tags: "slow" },
-  shardStory(
-    async (scene) => {
-      const clerk = scene.clerk();
-      for (let i = 0; i < 10; i++) await clerk.put(`acme/${i}`, new Uint8Array(10));
-      const asOf013 = (shard) => ({
-        ...shard,
-        bytes: 3760,
-        packed: { bytes: shard.bytes, heapBytes: shard.heapBytes },
-      });
-      const tap = withReports("a", (report) => ({ ...report, shards: report.shards.map(asOf013) }));
-      await expect(scene.move("acme", "b", tap)).rejects.toThrow("has 1760 bytes");
-      await scene.move("acme", "c", tap);
-      expect(await scene.shardIn("c", "acme")).toMatchObject({ state: "serving", bytes: 1760 });
-    },
-    (name) => ({ limits: { ...NO_LIMITS, ...(name !== "a" && { stateBytes: name === "b" ? 1000 : 3000 }) } }),
-  ),
-);
 
 test("an abandon checks the heap of the target", () => {
   const groups = ["lost", "b"].map((name) => ({ name, servers: [name] }));

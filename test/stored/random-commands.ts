@@ -1,6 +1,6 @@
 // Random commands of every kind that a client can put into a store's log, including ones that the store must refuse.
 import { isCommandFor } from "../../kvraft/command-table.js";
-import { Field, INCREMENT_STEP, KEEP_LEASE, MAX_SMALL_TRANSACTION_OPS, OpKind, RANGE } from "../../kvraft/commands.js";
+import { Field, INCREMENT_STEP, KEEP_LEASE, OpKind, RANGE } from "../../kvraft/commands.js";
 import type {
   Condition,
   IncrementStep,
@@ -16,7 +16,7 @@ import { CompareTarget, PutFlag, StepKind } from "../../kvraft/etcd-commands.js"
 import type { Branches, EtcdCompare, EtcdStep, Int64 } from "../../kvraft/etcd-commands.js";
 import type { Random } from "../../runtime/index.js";
 import { randomKey, randomText, randomValue } from "../harness/contents.js";
-import { firstVersionOf } from "./first-versions.js";
+import { firstVersionOf, MAX_SMALL_TRANSACTION_OPS } from "./first-versions.js";
 
 /** All keys are in one folder, so that a shard takes every command. */
 export const FOLDER = "log/";

@@ -76,21 +76,34 @@ describe("with raw frames", () => {
     const { address } = await world.listen({ logger: log });
     const [versioned] = await speak(address.port, [1, hello(99, "peer")]);
     expect(versioned?.kind).toBe(5);
-    expect(versioned?.body.toString()).toContain(`speaks protocol version 99, the other side 6 to ${PROTOCOL_VERSION}`);
+    expect(versioned?.body.toString()).toContain(`speaks protocol version 99, the other side ${PROTOCOL_VERSION}`);
     const [ruled] = await speak(address.port, [1, hello(PROTOCOL_VERSION, "king")]);
     expect(ruled?.body.toString()).toContain('must be "peer" or "client", not king');
     await until(() => log.lines.length === 2, "both are logged");
   });
 
+  test("a client of 0.13.0 is refused as it connects, and one of 0.14.0 is not", async () => {
+    await using world = new World();
+    const { address } = await world.listen({ limits: { handshakeMs: 1000 } });
+    const helloOf = (min: number, max: number) =>
+      encode(["kvraft", min, "test-cluster", "client", "", "", "none", 1 << 20, nonce, "", max]);
+    const [refusal] = await speak(address.port, [1, helloOf(4, 6)]);
+    expect(refusal?.body.toString()).toContain("upgrade the caller to kvraft 0.14.0 or later");
+    const [challenge] = await speak(address.port, [1, helloOf(6, 7)]);
+    expect(decodeChallenge(challenge!.body).protocol).toBe(7);
+  });
+
   test.each([
     [4, undefined, null],
     [4, 5, null],
-    [4, 6, 6],
-    [6, undefined, 6],
+    // The releases 0.3.0 to 0.13.0, and 0.14.0.
+    [4, 6, null],
+    [6, 7, 7],
+    [7, undefined, 7],
     [4, 99, PROTOCOL_VERSION],
     [1, 3, null],
     [98, 99, null],
-    [7, 6, null],
+    [8, 7, null],
   ])("a side that speaks versions %s to %s gets %s", (min, max, common) => {
     const upper = max === undefined ? [] : [max];
     const decoders = [
@@ -99,8 +112,8 @@ describe("with raw frames", () => {
     ];
     for (const decoded of decoders) {
       if (common === null) {
-        expect(decoded).toThrow(`speaks protocol version ${[min, ...upper].join(" to ")}, the other side 6 to 7`);
-        if ((max ?? min) < 6) expect(decoded).toThrow("go through 0.13.0, or stop all nodes and clients first");
+        expect(decoded).toThrow(`speaks protocol version ${[min, ...upper].join(" to ")}, the other side 7`);
+        if ((max ?? min) < 7) expect(decoded).toThrow("to kvraft 0.14.0 or later");
       } else {
         expect(decoded().protocol).toBe(common);
       }

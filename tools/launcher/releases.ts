@@ -128,7 +128,7 @@ export const RELEASES: readonly Release[] = [
   },
 ];
 
-/** The releases that share a protocol with the current code. Their versions are distinct. */
+/** The releases with the current data format, which the benchmarks can run. Their versions are distinct. */
 export const COMPATIBLE_RELEASES: readonly Release[] = RELEASES.filter(({ clusterVersion }) => clusterVersion > 0);
 
 /** Returns the folder that caches a release's build, in the clone at `root`. */

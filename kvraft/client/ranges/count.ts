@@ -4,7 +4,6 @@
 
 import { type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
-import { belowServingVersion } from "../../command-versions.js";
 import type { Span } from "../../commands.js";
 import { CrossFolderError } from "../../errors.js";
 import { requestOptionsOf, remainingOptionsOf, type StoreClient } from "../calls.js";
@@ -46,8 +45,6 @@ async function readTotal(client: StoreClient, span: Span, options: ServiceCallOp
   const range = { span, limit: 1, keysOnly: true, flags: 0 };
   const reader = new PageReader(client, LIST, range, undefined);
   await reader.next(options);
-
-  // Only an older server below cluster version 6 omits the total.
-  if (reader.total === undefined) throw belowServingVersion();
-  return reader.total;
+  // A keys-only page whose limit is 1 always has the total.
+  return reader.total as number;
 }

@@ -14,12 +14,10 @@
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
-import { belowServingVersion } from "../../command-versions.js";
 import { KeyValueAt, ListFlag, ListResultAt, QueryKind } from "../../commands.js";
 import type { ListQuery, ListResult, Span, TimedKeyValue } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
 import { CompactedError, RecalledError } from "../../errors.js";
-import { dependsOnOrder, toByteString } from "../../keys.js";
 import { checkCount, checkFlag } from "../arguments.js";
 import { keyAfter, spanOfBounds } from "./bounds.js";
 import type { ListOptions } from "../call-options.js";
@@ -63,27 +61,6 @@ export function listQueryOf({ span, limit, keysOnly, flags }: Range, at: number)
 /** Returns the part of a span that a page with this last key has left. */
 export function restOf([prefix, from, to]: Span, flags: number, last: string): Span {
   return (flags & ListFlag.reverse) === 0 ? [prefix, keyAfter(last), to] : [prefix, from, last];
-}
-
-/**
- * Checks that the server has cut a page from `span`, and sorted it, by the keys' bytes, if that matters. A server of
- * 0.13.0 at cluster version 1 sorts keys as UTF-16, so its pages could skip or repeat keys.
- * @throws VersionError
- */
-export function checkByteOrder(page: ListResult, [, from, to]: Span): void {
-  if (page[ListResultAt.isByteOrder] === true) return;
-  const rows = page[ListResultAt.rows];
-  const lastKey = rows.at(-1)?.[KeyValueAt.key] ?? "";
-  if ([from, to, lastKey].some(dependsOnOrder) || !isInByteOrder(rows, lastKey)) throw belowServingVersion();
-}
-
-/** Both orders agree on where `lastKey` belongs, so it shows the page's direction. */
-function isInByteOrder(rows: readonly TimedKeyValue[], lastKey: string): boolean {
-  const keys = rows.filter(([key]) => dependsOnOrder(key)).map(([key]) => toByteString(key));
-  return keys.slice(1).every((key, i) => {
-    const isAscending = key < toByteString(lastKey);
-    return (keys[i] as string) < key === isAscending;
-  });
 }
 
 /** @throws InvalidArgumentError */
@@ -237,7 +214,6 @@ export class PageReader {
   /** Throws if a page cannot continue the earlier ones, or the store has not reached the read's revision. */
   #checkReply(result: ListResult): void {
     const [revision] = result;
-    checkByteOrder(result, this.#rest);
     this.#checkRecall(result);
     if (revision < this.revision) {
       throw new InvalidArgumentError(

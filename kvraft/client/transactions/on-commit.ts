@@ -109,7 +109,7 @@ export function deleteRangeOnCommit(
 function notATransaction(call: string): Error {
   return new InvalidArgumentError(
     `${call} takes the \`tx\` that a Clerk's transaction passes to its function, not a wrapper or a copy of it. ` +
-      "Pass that object. If the Clerk comes from a copy of kvraft older than 0.11.0, upgrade that copy",
+      "Pass that object",
   );
 }
 

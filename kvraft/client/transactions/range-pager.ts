@@ -6,7 +6,7 @@
 
 import { KeyValueAt, ListFlag, ListResultAt, RANGE } from "../../commands.js";
 import type { ListResult, RangeCondition, Span, TimedKeyValue } from "../../commands.js";
-import { checkByteOrder, restOf, type Range } from "../ranges/ranges.js";
+import { restOf, type Range } from "../ranges/ranges.js";
 
 /** As the limit of a list, this asks for all keys. */
 export const NO_LIMIT = 0;
@@ -41,7 +41,6 @@ export class RangePager {
   }
 
   add(page: ListResult): void {
-    checkByteOrder(page, this.#unread);
     const pageRows = page[ListResultAt.rows];
     for (const row of pageRows) {
       if (this.#isHidden(row[KeyValueAt.key])) {

@@ -101,13 +101,10 @@ export class SnapshotReads {
 
 /**
  * Returns the condition that a key is unchanged since it was read. That compares `modified`, which is 0 for an absent
- * key, so such a key must still be absent at the commit. A server of 0.13.0 may also show 0 for a very old key, whose
- * version is then compared instead.
+ * key, so such a key must still be absent at the commit.
  */
 function unchanged(key: string, row: TimedKeyValue | null): Condition {
-  return row?.[KeyValueAt.modified] === 0
-    ? [key, Field.version, "=", row[KeyValueAt.version]]
-    : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
+  return [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
 }
 
 const revisionOf = ([revision]: Found): number => revision;

@@ -17,7 +17,6 @@ export const DEFAULT_LIMIT = "the default";
 
 /** The reply to `Owner.Status`. */
 export interface OwnerStatus {
-  readonly clusterVersion: number;
   readonly historyBytes: number;
   /** Whether the store has nearly reached a default limit that follows the owner's heap. */
   readonly needsLargerHeap: boolean;

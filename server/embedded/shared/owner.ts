@@ -196,7 +196,6 @@ function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => vo
   services.addService(
     makeService(OWNER_SERVICE, {
       Status: (): OwnerStatus => ({
-        clusterVersion: server.replica.versions.cluster,
         historyBytes: server.status().historyBytes,
         needsLargerHeap: needsLargerHeap(server, limits),
       }),

@@ -100,7 +100,6 @@ export interface GroupServiceOptions {
   readonly limits: StateLimits;
   /** Caps the cluster version, which is the version of kvraft's own formats, so that a downgrade stays possible. */
   readonly maxClusterVersion: number | undefined;
-  readonly onOldMember: (id: number, maxClusterVersion: number) => void;
   /** The version information that the node's groups share, so that they all use one cluster version. */
   readonly clusterView: ClusterView;
 }

@@ -527,15 +527,15 @@ export class Identity {
   }
 
   /**
-   * Persists the incarnation of node `id`, unless one is already recorded; `replace` overwrites it. Returns the
+   * Persists the incarnation of node `id`, unless one is already recorded. Returns the
    * resulting record.
    * @throws as `advance`
    */
-  meet(id: number, incarnation: string, replace = false): Promise<KnownPeer> {
+  meet(id: number, incarnation: string): Promise<KnownPeer> {
     return this.#enqueue(async () => {
       const { peers } = this.#content;
       const known = peers[id];
-      if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
+      if (known !== undefined) return known;
 
       const met: KnownPeer = { incarnation, metFresh: !takesPart(this.#state) };
       await this.#update({ ...this.#content, peers: { ...peers, [id]: met } });

@@ -153,7 +153,7 @@ export class Joining {
         // admitted sends none, because it also needs the replies of peers that have lost their data.
         const sendsExpected = identity.clusterIdentity !== null && takesPart(identity.state);
         const expected = sendsExpected ? identity.incarnationOf(member.id) : null;
-        const args = [config.myid, identity.incarnation, /* replace */ false, ...(expected === null ? [] : [expected])];
+        const args = [config.myid, identity.incarnation, /* unused */ false, ...(expected === null ? [] : [expected])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
 
         const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
@@ -381,7 +381,6 @@ export class Joining {
       isWaiting: mayBeAdded(state),
       ...(memory && { memory }),
       hasJoined: addedAt(state) !== null,
-      clusterVersion: cluster.version(),
       known: identity.incarnationOf(caller),
       // Until its logs have the entries that added it, a node's lists may come from its own configuration.
       lists: lists.every(({ generation }) => generation >= (addedAt(state) ?? 0)) ? lists : [],
@@ -446,7 +445,7 @@ export class Joining {
    * incarnation there has lost its data.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
-  async meet(id: number, incarnation: string, replace: boolean, expected?: string): Promise<Meeting> {
+  async meet(id: number, incarnation: string, expected?: string): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
     const { state } = identity;
     // A damaged node may have forgotten its peers. Its reply could then help empty nodes to begin a new cluster that
@@ -478,7 +477,7 @@ export class Joining {
     const known =
       listedIncarnation && listedIncarnation !== incarnation
         ? { incarnation: listedIncarnation, metFresh: false }
-        : await identity.meet(id, incarnation, replace);
+        : await identity.meet(id, incarnation);
     if (known.incarnation !== incarnation) this.#reportReturn(id, incarnation);
     return { ...aboutThisNode, known };
   }

@@ -136,7 +136,7 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
       answered++;
       if (reply.known.incarnation !== identity.incarnation) {
         witness = id;
-      } else if (reply.known.metFresh && reply.isAdmitted === true) {
+      } else if (reply.known.metFresh && reply.isAdmitted) {
         cofounders++;
       }
     }

@@ -109,9 +109,7 @@ export class Succession {
   /** Whether this node's side has served since the restore with this floor, as far as any of its nodes can tell. */
   async #showsLife(floor: number): Promise<boolean> {
     const reports = await ownSideOf(this.#options.identity, this.#options.peers);
-    // A peer of release 0.13.0 cannot tell, and may be a node of a live cluster that is being upgraded.
-    const isLive = ({ hasKnownLeader = true, outlivedFloor = 0 }: Report): boolean =>
-      hasKnownLeader || outlivedFloor >= floor;
+    const isLive = ({ hasKnownLeader, outlivedFloor }: Report): boolean => hasKnownLeader || outlivedFloor >= floor;
     return this.hasKnownLeader || reports.some(isLive);
   }
 }
@@ -127,7 +125,7 @@ export async function refuseIfSucceeded(identity: Identity, peers: Peers, ignore
   if (successor === undefined) return;
   if (successor.floor !== ignoredFloor) {
     const reports = await ownSideOf(identity, peers);
-    if (!reports.some(({ hasLeader, isLeading }) => hasLeader ?? isLeading)) throw restoredError(identity, successor);
+    if (!reports.some(({ hasLeader }) => hasLeader)) throw restoredError(identity, successor);
   }
   await identity.recordSuccessor(undefined);
 }
@@ -137,8 +135,7 @@ function isSuccessor(report: Report, { clusterIdentity, instanceId, outlivedFloo
   // A backup without an identity may be of any cluster with this name, so its restore stops no cluster that has one.
   const mayBeSameCluster = clusterIdentity === null || clusterIdentity === other.identity;
   const isLater = isRestoreOf(other, { identity: clusterIdentity, instanceId });
-  const hasLeader = report.hasLeader ?? report.isLeading;
-  return mayBeSameCluster && isLater && hasLeader && floorOf(report.instanceId) > outlivedFloor;
+  return mayBeSameCluster && isLater && report.hasLeader && floorOf(report.instanceId) > outlivedFloor;
 }
 
 /** Resolves to the reports of the peers that belong to the same instance of the cluster as this node. */

@@ -242,9 +242,7 @@ export class Membership {
     const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
     const relay = followers.find(({ active, isVoter }) => active && isVoter);
     if (relay === undefined) return SILENT;
-    const reply = await peers.call<Probe | NoProbe | string>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node));
-    // A follower of release 0.13.0 returns most failures as text.
-    if (typeof reply === "string") return { trouble: reply };
+    const reply = await peers.call<Probe | NoProbe>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node));
     return reply ?? SILENT;
   }
 

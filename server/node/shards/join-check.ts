@@ -6,7 +6,7 @@
 // Each step can be repeated, and a refused group is left unchanged.
 
 import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../../runtime/index.js";
-import { MIN_SERVING_VERSION, VersionError } from "../../../service/internal.js";
+import { MIN_SERVING_VERSION } from "../../../service/internal.js";
 import {
   GroupInUseError,
   groupsOf,
@@ -23,7 +23,6 @@ import { UnavailableError } from "../../protocol/unavailable.js";
 import { alignRemoved, isSameUser, removeUser, setUser, type UserTable } from "../../system-group/users.js";
 import { refusalBy } from "../../client/group-connection.js";
 import { identifyAdmitted, missingShard } from "./identities.js";
-import { oldLeaderError } from "../../protocol/old-leader.js";
 import { placeOf, type Admission } from "../../protocol/shards.js";
 import type { StoreRoutes } from "../../client/store-routes.js";
 
@@ -148,9 +147,7 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
 
     return replicas.some(({ clusterVersion }) => clusterVersion >= MIN_SERVING_VERSION);
   });
-  if (isReady) return;
-  const tooLow = oldLeaderError(await client.statusOfAll(STEP_MS / 4));
-  throw tooLow ? new VersionError(`${placeOf(given)}: ${tooLow.message}`) : new UnavailableError("it has no leader");
+  if (!isReady) throw new UnavailableError("it has no leader");
 }
 
 /** Returns a node's replica of a group. A name like "constructor" must not match an inherited property. */

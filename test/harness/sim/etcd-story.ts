@@ -1,6 +1,6 @@
 import { Replica } from "../../../etcd/replica.js";
 import { UNLIMITED_MEMORY, type Call, type Rights } from "../../../etcd/rpc.js";
-import { VERSION_GATE, type StoreClient } from "../../../kvraft/internal.js";
+import type { StoreClient } from "../../../kvraft/internal.js";
 import { Client } from "../../../service/index.js";
 import { story, type Scene } from "./store-story.js";
 
@@ -25,7 +25,7 @@ export const etcdStory = (tell: (scene: EtcdScene) => Promise<void>, historyByte
             ? end.call<Reply>(method, args)
             : runtime.clock.sleep(50).then(() => null),
       }));
-      const client: StoreClient = new Client({ name: "KVServer", servers, runtime, gate: VERSION_GATE });
+      const client: StoreClient = new Client({ name: "KVServer", servers, runtime });
       replicas.set(server, new Replica({ server, client, runtime, clusterId: () => 7, memberId: i + 1 }));
       return replica(i);
     };

@@ -1,14 +1,7 @@
 // The Clerk with keys that are not ASCII or not UTF-8.
 import { expect, test } from "vitest";
 
-import {
-  keyFromBytes,
-  keyToBytes,
-  OpKind,
-  StepKind,
-  VERSION_GATE,
-  type StoreClient,
-} from "../../../kvraft/internal.js";
+import { keyFromBytes, keyToBytes, OpKind, StepKind, type StoreClient } from "../../../kvraft/internal.js";
 import type { Changes, Entry } from "../../../kvraft/internal.js";
 import { Client } from "../../../service/index.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
@@ -38,7 +31,6 @@ test("every call can name a key that is not UTF-8", () =>
       name: "KVServer",
       servers: cluster.clientEnds(),
       runtime,
-      gate: VERSION_GATE,
     });
     for (const key of stored) {
       await client.submit([OpKind.etcdTxn, [], [[StepKind.put, key, VALUE, 0, 0]], []], { name: "put" });

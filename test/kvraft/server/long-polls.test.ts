@@ -1,4 +1,4 @@
-// A watch without a stream is a long poll, which a client of 0.13.0 can still send.
+// The query `changes` is a long poll, which waits for the next change.
 
 import { expect, test } from "vitest";
 

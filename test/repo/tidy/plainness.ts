@@ -77,6 +77,6 @@ export function versionProblems(tree: Tree): string[] {
   return [...tree.values()]
     .filter(({ path }) => !NOT_PRODUCT.test(path))
     .flatMap(({ path, text }) =>
-      (text.match(comparison) ?? []).map((found) => `${path}: ${found}; use SINCE or followsOldRule()`),
+      (text.match(comparison) ?? []).map((found) => `${path}: ${found}; use followsOldRule(), or a named constant`),
     );
 }

@@ -122,12 +122,11 @@ test("a local get waits only for the pending writes of its own key", () =>
     await Promise.all(writes);
   }));
 
-test("a local read is left to the usual path while the state is half changed, not the store's own, or too old for it", () => {
+test("a local read is left to the usual path while the state is half changed, or not the store's own", () => {
   const readWith = (changes, query: Query = "k") => {
     const raft = { getState: () => ({ isLeader: true, term: 0 }) };
     const host = { prepare: () => changes.prepared ?? null, answer: () => null };
-    const replica = { versions: { cluster: 4 } };
-    const kv = { access: { isReadable: true }, group: {}, replica, handlers: { host }, ...changes.kv };
+    const kv = { access: { isReadable: true }, group: {}, handlers: { host }, ...changes.kv };
     const runtime = { clock: { now: () => 0 }, atTickEnd: () => {} };
     return new LocalReads({ raft, failure: null, ...changes, kv }, runtime, () => changes.isOpen ?? true).answer(query);
   };
@@ -136,7 +135,6 @@ test("a local read is left to the usual path while the state is half changed, no
   const refused = [
     readWith({ kv: { access: { isReadable: false } } }),
     readWith({ kv: { group: { isSharded: true } } }),
-    readWith({ kv: { replica: { versions: { cluster: 2 } } } }, reverse),
     readWith({ failure: new Error("the disk has failed") }),
     readWith({ prepared: Promise.resolve() }),
     readWith({ isOpen: false }),

@@ -59,7 +59,7 @@ test.each(ENGINE_NAMES)(
         await clock.sleep(4000);
         expect(ask([["k", "brief"], false])).toEqual([Status.ok, 1, [["v", 1]]]);
         expect(ask([["brief"], true])).toBe("the usual way");
-        // A clerk of release 0.6.0 sends its next write while its read waits.
+        // A write arrives while the read waits.
         const held = group.kv.handlers.host.answer("brief");
         await node.clerk.put("brief", "later");
         expect(await held).toBeNull();

@@ -5,7 +5,6 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { openStore } from "../../../server/index.js";
-import { Status } from "../../../service/internal.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { withCluster } from "./slow-cluster.js";
@@ -123,17 +122,6 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await world.clock.sleep(5000);
       const [value] = await Promise.all([clerk.get("brief"), clerk.put("brief", "later")]);
       expect(value).toBe("");
-    }));
-
-  test("the read of a 0.6.0 client is refused, because its later put would overtake it if it were held", () =>
-    withCluster(options, async (world) => {
-      const { cluster, client, clock, leader } = world;
-      await client.clerk.put("brief", "first", { ttlMs: 1000 });
-      stallDisks(world);
-      await clock.sleep(5000);
-      const ask = cluster.node(leader).groupOf("kv").kv.service.handlers.get("Ask");
-      const refusal = (index) => [index, expect.stringContaining("upgrade the client"), /* isVersion */ true];
-      expect(await ask([["brief", "other"], false])).toEqual([Status.denied, leader, [refusal(0), refusal(1)]]);
     }));
 
   test("a mass expiry holds no read", () =>

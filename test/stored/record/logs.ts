@@ -5,7 +5,6 @@ import { join } from "node:path";
 
 import { expect } from "vitest";
 
-import { minClusterVersion } from "../../../kvraft/command-table.js";
 import { INCREMENT_STEP, OpKind } from "../../../kvraft/commands.js";
 import type { Clerk } from "../../../kvraft/index.js";
 import { SeededRandom, type Random } from "../../../runtime/index.js";
@@ -16,6 +15,7 @@ import { pick, randomText } from "../../harness/contents.js";
 import { scratch } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
 import { until } from "../../harness/waiting.js";
+import { firstVersionOf } from "../first-versions.js";
 import { writeFiles, type Answers, type Image } from "../fixture.js";
 import { FOLDER, MAX_COMPACTED, RandomCommands, TTL_MS } from "../random-commands.js";
 import { ETCD_RANGE, kindsInLog, servedShards, submitAll } from "../raw-commands.js";
@@ -66,7 +66,7 @@ export async function recordRandomLog(writer: Writer, engine: EngineName): Promi
   const commands = new RandomCommands(randomOf(writer));
   const ops = Array.from({ length: COMMANDS }, () => commands.next(clusterVersion, "alone"));
   // A large transaction is no kind of its own, so the check of the log's kinds would not miss it.
-  if (clusterVersion >= 6) expect(ops.map(minClusterVersion)).toContain(6);
+  if (clusterVersion >= 6) expect(ops.map(firstVersionOf)).toContain(6);
   await submitAll(cluster.target, ops);
 
   const views = await readFolder(clerk, commands);

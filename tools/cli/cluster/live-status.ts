@@ -10,7 +10,6 @@ import type { KvClient } from "../../../server/connect.js";
 import type { Diagnosis } from "../../../server/health/diagnosis.js";
 import { count } from "../../../server/health/figures.js";
 import { withoutFormerMembers } from "../../../server/health/group-views.js";
-import { checkReleases } from "../../../server/health/readiness.js";
 import { healthOf } from "../../../server/health/health.js";
 import { loadBetween, viewOf, type Load } from "../../../server/health/rates.js";
 import type { Sample } from "../../../server/protocol/status.js";
@@ -58,7 +57,6 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<re
       await sleep(REFRESH_MS, undefined, { signal: stop.signal }).catch(() => {});
       if (stop.signal.aborted) break;
       const next = withoutFormerMembers(await client.status({ timeoutMs: Math.min(timeoutMs, REFRESH_MS) }));
-      checkReleases(next);
       const nowMs = performance.now();
       const seconds = (nowMs - atMs) / 1000;
       const load = (kind: "reads" | "writes"): Load => loadBetween(samples, next, { group, kind, seconds });

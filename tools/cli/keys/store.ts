@@ -172,11 +172,6 @@ async function timeLeft({ client, limits }: StoreContext, [key = ""]: readonly s
   const found = await client.clerk.entry(key, limits).catch(reportAs("ttl"));
   if (found === null) return { json: { key, exists: false }, text: `no key ${visibleJson(key)}`, isNo: true };
   const { remainingMs = null, ttlMs = null, lease } = found;
-  // At cluster version 1, 0.13.0 reports every key as permanent, but refuses a list with TTLs. The slash keeps the list
-  // in the key's shard.
-  if (remainingMs === null) {
-    await client.clerk.list(`${key}/`, { ...limits, limit: 1, keysOnly: true, withTtl: true }).catch(reportAs("ttl"));
-  }
   return { json: { key, exists: true, remainingMs, ttlMs, lease: lease?.id ?? null }, text: timeLeftOf(found) };
 }
 

@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import type { MemberList } from "../../../../consensus/index.js";
 import { makeService, type Caller } from "../../../../labrpc/index.js";
@@ -107,7 +107,7 @@ test("a directory that was never admitted takes other founders, until its node h
   await openWith(1, 2, 3);
   const identity = await openWith(1, 2, 4);
   expect([identity.founders, identity.state.name]).toEqual([[1, 2, 4], "founding"]);
-  await identity.meet(2, "abc", false);
+  await identity.meet(2, "abc");
   await expect(openWith(1, 2, 5)).rejects.toThrow(/belongs to a cluster of nodes \[1,2,4\]/);
 
   rmSync(identity.directory, { recursive: true });
@@ -122,15 +122,15 @@ test("a peer counts as known only after that is persisted", async () => {
   // A directory at the file's path makes the write fail.
   const inTheWay = join(identity.directory, "node.json.tmp");
   mkdirSync(inTheWay);
-  for (let i = 0; i < 2; i++) await expect(identity.meet(2, "abc", false)).rejects.toThrow(/check the disk/);
+  for (let i = 0; i < 2; i++) await expect(identity.meet(2, "abc")).rejects.toThrow(/check the disk/);
   await expect(identity.advance(CONFIRMED)).rejects.toThrow(/check the disk/);
   expect(identity.state.name).toBe("founding");
   rmSync(inTheWay, { recursive: true });
-  expect(await identity.meet(2, "abc", false)).toEqual({ incarnation: "abc", metFresh: true });
+  expect(await identity.meet(2, "abc")).toEqual({ incarnation: "abc", metFresh: true });
   await identity.advance(CONFIRMED);
   const again = await open(config);
   expect(again.state.name).toBe("founder");
-  expect(await again.meet(2, "other", false)).toEqual({ incarnation: "abc", metFresh: true });
+  expect(await again.meet(2, "other")).toEqual({ incarnation: "abc", metFresh: true });
 });
 
 // ---- which peers are queried, and for how long, in virtual time -----------------------------------------------------
@@ -163,7 +163,7 @@ async function neighbour(id: number, state: Neighbour["state"]): Promise<Neighbo
 /** Node 3 has known node 1 with other data. */
 async function survivor(state: Neighbour["state"]): Promise<Neighbour> {
   const it = await neighbour(3, state);
-  await it.identity.meet(1, "before", false);
+  await it.identity.meet(1, "before");
   await it.identity.advance(CONFIRMED);
   return it;
 }
@@ -186,7 +186,7 @@ async function seek(
       meet: async () => {
         if (it.state === "silent") await clock.sleep(ASK_MS);
         if (it.state !== "answers") return null;
-        const known = await it.identity.meet(1, identity.incarnation, false);
+        const known = await it.identity.meet(1, identity.incarnation);
         return { incarnation: it.identity.incarnation, known, isAdmitted: takesPart(it.identity.state) };
       },
     });
@@ -228,7 +228,7 @@ test.each([
 test("a founder that the cluster has begun with does not wait for one that has failed since", async () => {
   const identity = await identityOf(1);
   const second = await neighbour(2, "answers");
-  await second.identity.meet(1, identity.incarnation, false);
+  await second.identity.meet(1, identity.incarnation);
   await second.identity.advance(CONFIRMED);
   expect(await seek(identity, [second, await neighbour(3, "away")])).toEqual({ error: null, ms: 0 });
 });
@@ -269,23 +269,23 @@ test("the admission filter passes only messages between nodes that know each oth
   );
   const ask = (): Promise<unknown> => end.call("Raft.Ask", "hello");
   const refused = { code: "NOT_ADMITTED" };
-  await one.meet(2, two.incarnation, false);
+  await one.meet(2, two.incarnation);
   expect(await ask()).toBeNull();
   await one.advance(CONFIRMED);
   await expect(ask()).rejects.toMatchObject(refused);
   await two.advance(CONFIRMED);
   await expect(ask()).rejects.toMatchObject(refused);
-  await two.meet(1, one.incarnation, false);
+  await two.meet(1, one.incarnation);
   expect(await ask()).toEqual({ heard: "hello" });
   // Another node replays the incarnation of node 1.
   caller = { role: "node", name: "3" };
   await expect(ask()).rejects.toMatchObject(refused);
   caller = { role: "node", name: "1" };
   // Another incarnation of node 1, and another incarnation of the peer that node 1 knows as node 2.
-  await two.meet(1, "replaced", true);
+  vi.spyOn(two, "incarnationOf").mockReturnValue("replaced");
   await expect(ask()).rejects.toMatchObject(refused);
-  await two.meet(1, one.incarnation, true);
-  await one.meet(2, "before", true);
+  vi.mocked(two.incarnationOf).mockRestore();
+  vi.spyOn(one, "incarnationOf").mockReturnValue("before");
   await expect(ask()).rejects.toMatchObject(refused);
   await expect((async () => handler("hello"))()).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
 });
@@ -293,8 +293,8 @@ test("the admission filter passes only messages between nodes that know each oth
 test("once the members have changed, a message reaches only the incarnation that the sender's list names", async () => {
   const one = await identityOf(1);
   const two = await identityOf(2, { join: true });
-  await two.meet(1, one.incarnation, false);
-  await one.meet(2, two.incarnation, false);
+  await two.meet(1, one.incarnation);
+  await one.meet(2, two.incarnation);
   await Promise.all([one.advance(CONFIRMED), two.advance({ type: "listed", generation: 1 })]);
   const handler = new AdmissionFilter(two).service(makeService("Raft", { Ask: () => "heard" })).handlers.get("Ask")!;
   const ask = (incarnation: string, name = "1"): Promise<unknown> => {

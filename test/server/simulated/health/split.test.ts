@@ -137,18 +137,16 @@ describe("the lost majority returns", () => {
     }),
   );
 
-  test.for([[[2, 3]], [[2]]])(
-    "status notices it through old nodes %j that report no split, as in 0.12.0",
-    ([returned]) =>
-      restoreStory(async (nodes) => {
-        const check = vi.spyOn(SplitWatch.prototype, "check").mockResolvedValue();
-        onTestFinished(() => check.mockRestore());
-        await loseAndRestore(nodes, [1]);
-        await bootOld(nodes, returned);
-        const { findings } = await diagnosisOf(nodes, nodes.connect(returned));
-        expect(findings[0].text).toContain(sides(nodes, [1], returned));
-        expect(findings.slice(1).flatMap(({ advice }) => advice ?? [])).toEqual([]);
-      })(),
+  test.for([[[2, 3]], [[2]]])("status notices it through old nodes %j that report no split", ([returned]) =>
+    restoreStory(async (nodes) => {
+      const check = vi.spyOn(SplitWatch.prototype, "check").mockResolvedValue();
+      onTestFinished(() => check.mockRestore());
+      await loseAndRestore(nodes, [1]);
+      await bootOld(nodes, returned);
+      const { findings } = await diagnosisOf(nodes, nodes.connect(returned));
+      expect(findings[0].text).toContain(sides(nodes, [1], returned));
+      expect(findings.slice(1).flatMap(({ advice }) => advice ?? [])).toEqual([]);
+    })(),
   );
 
   test(

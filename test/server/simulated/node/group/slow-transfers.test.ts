@@ -133,7 +133,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect((await cluster.leader()).id).toBe(leader);
     }));
 
-  test("a client of release 0.6.0 gets one short attempt, and its retry does not undo a later transfer", () =>
+  test("a caller that names no time limit gets one short attempt, and its retry does not undo a later transfer", () =>
     onEngine(async (world) => {
       const { cluster, client, clock, leader } = world;
       const [target, chosen] = world.others;
@@ -154,7 +154,7 @@ test("the default timeout outlasts a target's disk that stalls for 3 s", () =>
     expect(await world.client.transferLeadership(target)).toBe(target);
   }));
 
-test("the client waits for a stalled target if the leader is too old to wait itself", () =>
+test("the client waits for a stalled target if the leader gives up at once", () =>
   withCluster({}, async (world) => {
     const [target] = world.others;
     const node = world.cluster.node(world.leader);

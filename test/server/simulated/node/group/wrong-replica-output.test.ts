@@ -4,9 +4,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { KV_SERVICE, QueryKind } from "../../../../../kvraft/internal.js";
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
-import { Client } from "../../../../../service/index.js";
 import { isShardCommand, RepairKind, ShardKind } from "../../../../../shards/protocol.js";
 import { resumingScan } from "../../../../../kvraft/client/ranges/resuming-scan.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
@@ -166,27 +164,6 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
     }),
   );
 });
-
-test(
-  "a recall ends long polls, also between two of them",
-  story(false, async ({ net, clerk, sleep, repair }) => {
-    // Only a Clerk of 0.13.0 sends long polls. The reply for a compacted revision is the only one with one element.
-    const servers = WEST.map((id) => net.node(id).groupOf("kv").localEnd);
-    const client = new Client({ name: KV_SERVICE, servers, runtime: net.runtime });
-    const poll = async (from: number) => {
-      const result = await client.query([QueryKind.changes, "bank/", from], { longPoll: true });
-      return result.length === 1 ? "compacted" : await poll(result[0]);
-    };
-    const { revision } = await clerk.list("bank/");
-    await clerk.put("bank/other", "1");
-    const waiting = poll(revision + 2);
-    await sleep(100);
-    expect(groupOn(net, 1).watchers.size).toBe(1);
-    corrupt(net, 1);
-    await repair();
-    expect([await waiting, await poll(revision + 1)]).toEqual(["compacted", "compacted"]);
-  }),
-);
 
 test("no client can send a repair command", () => {
   const commands = [

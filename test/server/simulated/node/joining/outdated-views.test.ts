@@ -4,6 +4,7 @@
 
 import { expect, test, vi } from "vitest";
 
+import { Identity } from "../../../../../server/node/identity/identity.js";
 import { Peers } from "../../../../../server/node/peers/peers.js";
 import { reportsOfIntended, type Report } from "../../../../../server/node/joining/reports.js";
 import { Followers } from "../../../../../server/protocol/followers.js";
@@ -95,18 +96,28 @@ test(
   story(async (pool) => {
     const nodes = pool.nodes(1, 2, 3);
     await pool.found(1, 2, 3);
-    const { callAt } = Peers.prototype;
     using unanswered = vi.spyOn(Peers.prototype, "standingOf").mockResolvedValue("it does not answer");
-    // Release 0.13.0 asks its peers to overwrite their records, and may be stopped before all have done so.
+    // Release 0.13.0 asked its peers to overwrite their records, and may have been stopped before all had done so.
+    const { callAt } = Peers.prototype;
+    const { incarnationOf, meet } = Identity.prototype;
+    const overwritten = new Map<string, string>();
     using onlyLeader = vi.spyOn(Peers.prototype, "callAt").mockImplementation(async function (node, method, args) {
-      if (!method.endsWith(".Meet")) return callAt.call(this, node, method, args);
-      const isLeader = pool.net.node(node.id).groupOf("users").raft.getState().isLeader;
-      return callAt.call(this, node, method, args.with(2, isLeader));
+      const reply = await callAt.call(this, node, method, args);
+      const meetsLeader = method.endsWith(".Meet") && pool.net.node(node.id).groupOf("users").raft.getState().isLeader;
+      if (!meetsLeader || reply === null || args[0] !== 3) return reply;
+      overwritten.set(reply.incarnation, args[1]);
+      return callAt.call(this, node, method, args);
+    });
+    using _records = vi.spyOn(Identity.prototype, "incarnationOf").mockImplementation(function (id) {
+      return (id === 3 && overwritten.get(this.incarnation)) || incarnationOf.call(this, id);
+    });
+    using _meetings = vi.spyOn(Identity.prototype, "meet").mockImplementation(async function (id, incarnation) {
+      return { ...(await meet.call(this, id, incarnation)), incarnation: this.incarnationOf(id) };
     });
     pool.net.crash(3);
     const wiped = await pool.net.start(3, { nodes, dataDir: "/new", replaceLostData: true });
     await pool.sleep(10_000);
-    expect(wiped.status().isAdmitted).toBe(false);
+    expect([wiped.status().isAdmitted, overwritten.size]).toEqual([false, 1]);
     unanswered.mockRestore();
     onlyLeader.mockRestore();
     await pool.sleep(5000);
