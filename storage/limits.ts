@@ -6,6 +6,13 @@ import { setting, integer, type Resolved } from "../runtime/index.js";
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
+/**
+ * On a real disk, a write of this size preallocates nothing. Zeros would double the bytes that reach the disk, which
+ * then costs more than the allocation that they save. The next small write preallocates again, at the latest the seal
+ * of an idle log. Until then, only the reserve (directory/reserve.ts) has room for the log on a full disk.
+ */
+export const LARGE_WRITE_BYTES = 96 * KIB;
+
 export const storageLimits = {
   /** The WAL rotates to a new segment when the active one reaches this size. */
   segmentBytes: setting(integer(KIB, 1024 * MIB), 64 * MIB),
