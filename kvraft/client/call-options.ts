@@ -50,10 +50,7 @@ export interface ListOptions extends KvCallOptions, RangeOptions {
    * the last key of a page still leads to the next page.
    */
   readonly reverse?: boolean | undefined;
-  /**
-   * Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version
-   * 3.
-   */
+  /** Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. */
   readonly withTtl?: boolean;
 }
 

@@ -23,7 +23,7 @@ import { VersionCheck } from "./version-check.js";
  * cannot hold on the wire. So such a query is sent as null, and a third argument lists the positions of those queries.
  */
 function argsOf(calls: readonly Call[], kind: "plain" | "longPoll"): unknown[] {
-  // A plain read sends null. The server refuses false (`isReadOfOldClient` in server/steps.ts).
+  // A plain read sends null. A server of 0.14.0 refuses false.
   const longPollFlag = kind === "longPoll" ? true : null;
 
   const queries = calls.map(({ what }) => what);

@@ -1,6 +1,6 @@
 // Gives a cluster its identity: a random id by which nodes and clients tell it from another cluster at the same
-// addresses. The leader of the system group commits the id as soon as the cluster version allows it, and every node
-// then copies it into node.json, so that the node can show it in handshakes before it has replayed any log.
+// addresses. The leader of the system group commits the id, and every node then copies it into node.json, so that the
+// node can show it in handshakes before it has replayed any log.
 
 import { ignoreExpected, poll } from "../../../runtime/index.js";
 import { USERS_GROUP } from "../../config/settings.js";
@@ -10,7 +10,7 @@ import type { Group } from "../group/group.js";
 import type { NodeParts } from "../parts.js";
 
 const POLL_MS = 100;
-/** A cluster may be held at a lower version for years, so the checks slow down after the start. */
+/** A cluster may lack a majority for long, so the checks slow down after the start. */
 const SLOW_POLL_MS = 1000;
 const FAST_POLL_FOR_MS = 10_000;
 
