@@ -2,11 +2,14 @@
 // Walks every command that reads a file or standard input with input that is too large. Each runs in a process with a
 // heap of 256 MiB and a deadline, and must end with one short line and the exit code 2.
 
-import { spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
+import { text } from "node:stream/consumers";
 
 import { expect, test } from "vitest";
 
+import { setRunTimeout } from "../../../tools/timeout/index.js";
 import { PROGRAM } from "../../harness/process/processes.js";
 import {
   CHECK,
@@ -44,17 +47,20 @@ const TOO_LARGE: readonly (readonly [Arguments, string])[] = [
   [["cluster", "--from", "FILE", "--data-dir", "DIR"], "NOT_A_BACKUP"],
 ];
 
-/** The file is standard input too. */
-function run(args: Arguments, file: string): { code: number | null; err: string } {
+/** The file is standard input too. The deadline does not count waits for a core. */
+async function run(args: Arguments, file: string): Promise<{ code: number | null; err: string }> {
   const fd = openSync(file, "r");
   const command = ["--max-old-space-size=256", PROGRAM, ...filled(args, file)];
-  const { status, stderr } = spawnSync(process.execPath, command, { stdio: [fd, "pipe", "pipe"], timeout: 30_000 });
+  const child = spawn(process.execPath, command, { stdio: [fd, "ignore", "pipe"] });
   closeSync(fd);
-  return { code: status, err: stderr.toString() };
+  const cancelTimeout = setRunTimeout(() => child.kill("SIGKILL"), 30_000, child.pid);
+  const [err, [code]] = await Promise.all([text(child.stderr!), once(child, "close")]);
+  cancelTimeout();
+  return { code, err };
 }
 
-test.each(TOO_LARGE)("%j refuses 1 GiB", (args, why) => {
-  expectRefusal(run(args, fileWith("", 1024 * MIB)), why);
+test.each(TOO_LARGE)("%j refuses 1 GiB", async (args, why) => {
+  expectRefusal(await run(args, fileWith("", 1024 * MIB)), why);
 });
 
 const event = (value: string): string => `{:process 0, :type :invoke, :f :write, :value ${value}}\n`;
@@ -72,13 +78,13 @@ const hostile: Record<string, readonly [Arguments, () => string, string]> = {
   "more events than the heap holds": [CHECK, () => `{"a":[${"{},".repeat(500)}0]}`.repeat(40_000), "HEAP_TOO_SMALL"],
   "millions of mistakes": [SERVE, () => `{${", ".repeat(MIB)}`, "line 1, column 2"],
 };
-test.each(Object.entries(hostile))("%s is refused", (_, [args, contents, why]) => {
-  expectRefusal(run(args, fileWith(contents())), why);
+test.each(Object.entries(hostile))("%s is refused", async (_, [args, contents, why]) => {
+  expectRefusal(await run(args, fileWith(contents())), why);
 });
 
 test.each([
   ["sets", `${"#{".repeat(90)}1${"}".repeat(90)}`],
   ["keys of maps", `${"{".repeat(90)}1${" 1}".repeat(90)}`],
-])("a history with nested %s is judged", (_, value) => {
-  expect(run(CHECK, fileWith(event(value) + event(value).replace("invoke", "ok")))).toEqual({ code: 0, err: "" });
+])("a history with nested %s is judged", async (_, value) => {
+  expect(await run(CHECK, fileWith(event(value) + event(value).replace("invoke", "ok")))).toEqual({ code: 0, err: "" });
 });
