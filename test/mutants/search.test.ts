@@ -21,7 +21,7 @@ describe("a search from end to end", () => {
   let tools: Tools;
   beforeAll(() => {
     tools = { root, compiled: compileTree(root, scratch), scratch, seeds: undefined, firstSeed: 1 };
-  }, 240_000);
+  });
   afterAll(() => rmSync(scratch, { recursive: true, force: true }));
 
   const named = (name: string): Mutant => mutants.find((mutant) => mutant.name === name) as Mutant;
@@ -45,7 +45,7 @@ describe("a search from end to end", () => {
     expect(disk.findings[0]).toMatchObject({ check: "power", caught: true, by: "CORRUPT_LOG" });
     expect([voting, disk].map(isSurvivor)).toEqual([false, false]);
     expect(lineOf(disk)).toMatch(/ \d+: CORRUPT_LOG /);
-  }, 240_000);
+  });
 
   test("a mutant that a check misses has survived", async () => {
     const report = await examine({ ...noBug, name: "harmless", power: { runs: 5 }, sweep: 2 }, tools);
@@ -56,7 +56,7 @@ describe("a search from end to end", () => {
     expect(isSurvivor(report)).toBe(true);
     expect(problemOf(report)).toContain("passed sweep, 2 runs");
     expect(JSON.parse(toJson([report]))).toMatchObject([{ name: "harmless", survived: true }]);
-  }, 240_000);
+  });
 
   const planting = (name: string, replace: string): Mutant => ({
     ...noBug,
@@ -67,20 +67,20 @@ describe("a search from end to end", () => {
   test("a mutant that names something unknown is found before it runs", () => {
     const list = [planting("good", "return this.#length + 1;"), planting("drifted", "return this.#count;")];
     expect([...findBroken(list, root, scratch)]).toEqual([[list[1], expect.stringContaining("#count")]]);
-  }, 240_000);
+  });
 
   test("a mutant that only crashes on a missing name has survived", async () => {
     const report = await examine({ ...planting("crashing", "return missing;"), sweep: 1 }, tools);
     expect(report.findings).toMatchObject([{ caught: false, detail: expect.stringContaining("missing") }]);
     expect(isSurvivor(report)).toBe(true);
-  }, 240_000);
+  });
 
   test("a mutant without a check, or whose test files hold no test, has survived", async () => {
     const mutant = planting("unchecked", "return this.#length + 1;");
     expect(problemOf(await examine(mutant, tools))).toContain("no check ran");
     const report = await examine({ ...mutant, scripts: ["test/none.test.ts"] }, tools);
     expect(problemOf(report)).toContain("script ran nothing");
-  }, 240_000);
+  });
 
   test("a check that also fails without the bug has caught nothing", async () => {
     const folder = join(scratch, "project");
@@ -90,5 +90,5 @@ describe("a search from end to end", () => {
     writeFileSync(join(folder, "test/broken.test.ts"), source);
     const report = await examine({ ...noBug, scripts: ["test/broken.test.ts"] }, { ...tools, root: folder });
     expect(problemOf(report)).toContain('script finds "always fails (1 > 0)" in the code without the bug: broken');
-  }, 240_000);
+  });
 });

@@ -324,67 +324,59 @@ describe("a flood of bad frames", () => {
     socket.destroy();
   });
 
-  test(
-    "over real sockets: 10,000 frames on 400 connections, and the server still serves",
-    { timeout: 120_000 },
-    async () => {
-      await using world = new World();
-      const node = await world.listen({ server: services });
-      const end = world.connect(node.address.port);
-      await end.ready();
-      const bad = new BadFrames(3);
-      for (let round = 0; round < 20; round++) {
-        await Promise.all(Array.from({ length: 20 }, (_, i) => pester(node.address.port, bad, i % 2 === 0)));
-        expect(await end.call("g/Test.Echo", round)).toEqual({ args: round });
-      }
-      expect(node.connections()).toHaveLength(1);
-    },
-  );
+  test("over real sockets: 10,000 frames on 400 connections, and the server still serves", async () => {
+    await using world = new World();
+    const node = await world.listen({ server: services });
+    const end = world.connect(node.address.port);
+    await end.ready();
+    const bad = new BadFrames(3);
+    for (let round = 0; round < 20; round++) {
+      await Promise.all(Array.from({ length: 20 }, (_, i) => pester(node.address.port, bad, i % 2 === 0)));
+      expect(await end.call("g/Test.Echo", round)).toEqual({ args: round });
+    }
+    expect(node.connections()).toHaveLength(1);
+  });
 
-  test(
-    "from servers: calls to a server that sends garbage resolve with null, and the client survives",
-    { timeout: 120_000 },
-    async () => {
-      await using world = new World();
-      const bad = new BadFrames(4);
-      let connections = 0;
-      const port = await world.bare((socket) => {
-        connections++;
-        const decoder = new FrameDecoder(1 << 20);
-        const isPolite = connections % 2 === 0;
-        if (!isPolite) {
-          socket.end(bad.first());
-          return;
-        }
-        const welcome = encode([new Uint8Array(0), ["g"], "", 1 << 20, 5000]);
-        socket.on("data", (chunk) =>
-          decoder.push(chunk, (kind, id) => {
-            if (kind === FrameKind.hello) {
-              const challenge = encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "n1", "none", nonce]);
-              decodeChallenge(challenge);
-              socket.write(frame(FrameKind.challenge, 0, challenge));
-            } else if (kind === FrameKind.proof) {
-              socket.write(frame(FrameKind.welcome, 0, welcome));
-            } else if (kind === FrameKind.request) {
-              const answer = bad.random.int(FrameKind.reply, FrameKind.pong);
-              socket.write(frame(answer, bad.random.next() < 0.5 ? id : id + 1, bad.noise(20)));
-              if (bad.random.next() < 0.3) socket.write(bad.hugeLength());
-            }
-            return true;
-          }),
-        );
-      });
-      const limits = { backoffMinMs: 1, backoffMaxMs: 2, rpcTimeoutMs: 5 };
-      const end = world.connect(port, { limits });
-      const isEnough = (calls: number): boolean => calls >= 200 && connections > 20;
-      for (let i = 0; i < 2000 && !isEnough(i); i++) {
-        // Noise may decode, but then it is a value; nothing else may come out.
-        await end.call("Test.Echo", i).catch((error: Error) => expect(error.name).toBe("RemoteError"));
-        await runtime.clock.sleep(1);
+  test("from servers: calls to a server that sends garbage resolve with null, and the client survives", async () => {
+    await using world = new World();
+    const bad = new BadFrames(4);
+    let connections = 0;
+    const port = await world.bare((socket) => {
+      connections++;
+      const decoder = new FrameDecoder(1 << 20);
+      const isPolite = connections % 2 === 0;
+      if (!isPolite) {
+        socket.end(bad.first());
+        return;
       }
-      expect(connections).toBeGreaterThan(20);
-    },
-  );
+      const welcome = encode([new Uint8Array(0), ["g"], "", 1 << 20, 5000]);
+      socket.on("data", (chunk) =>
+        decoder.push(chunk, (kind, id) => {
+          if (kind === FrameKind.hello) {
+            const challenge = encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "n1", "none", nonce]);
+            decodeChallenge(challenge);
+            socket.write(frame(FrameKind.challenge, 0, challenge));
+          } else if (kind === FrameKind.proof) {
+            socket.write(frame(FrameKind.welcome, 0, welcome));
+          } else if (kind === FrameKind.request) {
+            const answer = bad.random.int(FrameKind.reply, FrameKind.pong);
+            socket.write(frame(answer, bad.random.next() < 0.5 ? id : id + 1, bad.noise(20)));
+            if (bad.random.next() < 0.3) socket.write(bad.hugeLength());
+          }
+          return true;
+        }),
+      );
+    });
+    const limits = { backoffMinMs: 1, backoffMaxMs: 2, rpcTimeoutMs: 5 };
+    const end = world.connect(port, { limits });
+    const isEnough = (calls: number): boolean => calls >= 200 && connections > 20;
+    for (let i = 0; i < 2000 && !isEnough(i); i++) {
+      // Noise may decode, but then it is a value; nothing else may come out.
+      await end.call("Test.Echo", i).catch((error: Error) => expect(error.name).toBe("RemoteError"));
+      await runtime.clock.sleep(1);
+    }
+    expect(connections).toBeGreaterThan(20);
+  });
 });
 
 function pester(port: number, bad: BadFrames, isKnown: boolean): Promise<void> {

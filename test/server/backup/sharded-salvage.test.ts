@@ -73,4 +73,4 @@ test("a shard group's damaged only copy is salvaged: with the whole store, or in
   for (const flags of [["--from", at("part")], ["--from", at("deleted")], ["--without-backup"]]) {
     expect(await abandon(...flags)).toMatchObject({ code: 0, out: expect.stringContaining("has already left") });
   }
-}, 60_000);
+});

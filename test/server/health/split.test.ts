@@ -6,10 +6,13 @@ import { expect, test } from "vitest";
 
 import { restore } from "../../../server/index.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
+import { stallFreeClock } from "../../harness/process/stalls.js";
 import { collect } from "../../harness/sim/restores.js";
 import { Authority } from "../../transport/certificates.js";
 
 const WAIT = { timeout: 40_000 };
+/** The restored node reports an old one that has called it for this long. */
+const PERSISTENT_MS = 15_000;
 
 // A caller that finds another id in the certificate hangs up before it says who it is, so node 7 cannot know.
 test.for([
@@ -38,6 +41,8 @@ test.for([
     expect(await metricOf(2)).toBe("0");
 
     await start(survivorId, survivor);
+    // The nodes' clock stands still while this process waits for a core, but the timeout of a poll does not.
+    if (reporters.includes(survivorId)) await stallFreeClock.sleep(PERSISTENT_MS);
     await expect.poll(() => Promise.all(reporters.map(metricOf)), WAIT).toEqual(reporters.map(() => "1"));
     const { findings } = JSON.parse(await read(2, "/report"));
     expect(findings[0].text).toContain(

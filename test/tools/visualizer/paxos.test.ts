@@ -18,7 +18,7 @@ const runs: Run[] = [];
 
 beforeAll(async () => {
   for (const seed of SEEDS) runs.push(new Run((await recordPlan(generatePlan(seed, "paxos"))).record));
-}, 60_000);
+});
 
 const PAXOS_KINDS = MESSAGE_KINDS.filter((name) => /^(Prepare|Accept|Learn|TakeOver)/.test(name));
 

@@ -38,4 +38,4 @@ test("a removed node exits with the code for removal also if its close fails or 
     expect(program.errors).toContain(logged);
   });
   await Promise.all(stories);
-}, 120_000);
+});
