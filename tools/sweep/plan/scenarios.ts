@@ -235,7 +235,7 @@ function makeSilent(_: Random, plan: Plan): Plan {
   };
 }
 
-/** All servers restart at once, and one of them leads before it has restored its snapshot. */
+/** All servers restart at once, and one of them leads before it has restored its snapshot and replayed its log. */
 function makeRestoring(random: Random, plan: Plan): Plan {
   const faultless = withoutFaults(plan);
   const { chaosMs, core, limits } = faultless;
@@ -248,6 +248,9 @@ function makeRestoring(random: Random, plan: Plan): Plan {
     chaosMs: loadMs,
     clients,
     kv: { ...faultless.kv, snapshotPartMs: random.int(100, 400) },
+    // A leader holds all reads until its snapshot is restored. With these pauses, the replay outlasts a read's round
+    // trip.
+    applySlice: { work: 1, pauseMs: 0.3 },
     faults: [...snapshots, { kind: "crash", atMs: 2 * chaosMs, forMs: 50, servers: core.servers, power: false }],
     limits: { livenessMs: livenessMs(clients, faultless), eventsPerSecond: limits.eventsPerSecond },
   };
