@@ -94,12 +94,20 @@ function byKey<T extends { readonly key: string }>(entries: readonly T[]): T[] {
 
 /** Returns a copy that JSON can hold, in which a Buffer equals a Uint8Array. */
 export function plain<T>(data: T): T {
-  function replace(this: Record<string, unknown>, name: string, value: unknown): unknown {
-    const original = this[name];
-    if (original instanceof Uint8Array) return { hex: Buffer.from(original).toString("hex") };
-    return typeof value === "bigint" ? { integer: String(value) } : value;
+  return plainValue(data) as T;
+}
+
+function plainValue(value: unknown): unknown {
+  if (typeof value === "bigint") return { integer: String(value) };
+  if (typeof value !== "object" || value === null) return value;
+  if (value instanceof Uint8Array) return { hex: Buffer.from(value).toString("hex") };
+  if (Array.isArray(value)) return Array.from(value, (item) => plainValue(item) ?? null);
+
+  const copy: Record<string, unknown> = {};
+  for (const [name, field] of Object.entries(value)) {
+    if (field !== undefined) copy[name] = plainValue(field);
   }
-  return JSON.parse(JSON.stringify(data, replace)) as T;
+  return copy;
 }
 
 /** Resolves to the code of the error, or to "ok". */

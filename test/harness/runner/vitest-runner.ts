@@ -1,4 +1,5 @@
 import {
+  expect,
   inject,
   TestRunner,
   type RunnerTask,
@@ -7,6 +8,7 @@ import {
   type RunnerTestSuite,
 } from "vitest";
 
+import { areSameBytes } from "./byte-equality.js";
 import { byDepth } from "./depth.js";
 import { withinRunLimit } from "./run-limit.js";
 
@@ -19,6 +21,8 @@ declare module "vitest" {
 
 /** This limit only ends a test that hangs, so it leaves room for a machine that is several times slower. */
 const LIMIT_MS = Number(process.env["TEST_LIMIT_MS"] ?? byDepth(120_000, 600_000));
+
+expect.addEqualityTesters([areSameBytes]);
 
 export default class Runner extends TestRunner {
   declare onCollected: (files: RunnerTestFile[]) => unknown;
