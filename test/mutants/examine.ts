@@ -1,6 +1,7 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
+import { getOrMake } from "../../runtime/index.js";
 import { changedSources, transpile } from "./apply.js";
 import { inChild, type Answer } from "./child.js";
 import { COURSE_JOB } from "./course-checks.js";
@@ -59,7 +60,7 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
       const answer = await inChild(job.kind === "script" ? tools.compiled : copy, job);
       // Any check notices a crash on a missing name, so that proves nothing.
       const caught = answer.caught && !MISSING_NAME.test(answer.detail);
-      const control = caught ? { control: await inChild(tools.compiled, controlOf(job, answer)) } : {};
+      const control = caught ? { control: await runControl(tools.compiled, controlOf(job, answer)) } : {};
       const budget = job.kind === "script" ? job.files.length : job.runs;
       const rule = job.kind === "lab" ? { rule: job.rule } : {};
       findings.push({ ...answer, caught, ...control, ...rule, check: job.kind, budget, ms: performance.now() - start });
@@ -103,6 +104,13 @@ function controlOf(job: Job, { test, seed }: Answer): Job {
   if (job.kind === "script") return { ...job, changed: [], files: test ? [test.file] : job.files, only: test?.name };
   if (job.kind === "plan") return job;
   return { ...job, firstSeed: seed, runs: 1, ...("page" in job && { page: undefined }) };
+}
+
+/** The controls that have begun. Many mutants are caught by the same test or seed, which need pass only once. */
+const controls = new Map<string, Promise<Answer>>();
+
+function runControl(compiled: string, job: Job): Promise<Answer> {
+  return getOrMake(controls, JSON.stringify([compiled, job]), () => inChild(compiled, job));
 }
 
 function pageOf({ name, bug }: Mutant, { pages }: Tools): { page?: Page } {
