@@ -50,7 +50,7 @@ export function entryOf(row: TimedKeyValue | null): Entry | null {
 }
 
 /** Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it. */
-export function wholeEntryOf([, row, ttlMs, id]: EntryResult): Entry | null {
+export function entryOfResult([, row, ttlMs, id]: EntryResult): Entry | null {
   const entry = entryOf(row);
   return entry && addLeaseFields(entry, ttlMs, id);
 }

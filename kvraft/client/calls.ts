@@ -5,7 +5,7 @@ import { type CallOptions, type Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
 import { isRefusal, LOCKS, OpAt, QueryKind } from "../commands.js";
 import type { Query, QueryResult, QueryResultOf, Refusal, ResultOf, Value, WriteOp, WriteResult } from "../commands.js";
-import { wholeEntryOf, type Entry } from "../entry.js";
+import { entryOfResult, type Entry } from "../entry.js";
 import { errorOfRefusal, NotTextError } from "../errors.js";
 import { checkKey } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
@@ -53,7 +53,7 @@ export async function readEntry(
   const result = await query(client, [QueryKind.entry, key, LATEST_REVISION], readOptionsOf(name, options, key, reads));
   const [revision] = result;
   options?.onRevision?.(revision);
-  return wholeEntryOf(result);
+  return entryOfResult(result);
 }
 
 // ---- The options of a request ---------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-// What applying a log entry returns. On the leader, ../proposer.ts turns it into the reply to the client.
+// The types of an applied log entry's result. On the leader, ../proposer.ts turns it into the reply to the client.
 
 import type { Result } from "../../results.js";
 
