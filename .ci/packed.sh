@@ -135,8 +135,9 @@ run_partition_copy() ( # EXAMPLES [EDIT]
   npm_config_yes=true npm_config_before=$PUBLISHED_BEFORE timeout 300 bash -c "$command"
 )
 
+# This is TypeScript 7. The `tsc` in node_modules/.bin is version 6, which takes five times as long.
 strict_tsc() { # ARGUMENT...
-  "$top/node_modules/.bin/tsc" --ignoreConfig --strict --target es2023 --module nodenext \
+  "$top/node_modules/typescript/bin/tsc" --ignoreConfig --strict --target es2023 --module nodenext \
     --types node --typeRoots "$top/node_modules/@types" "$@"
 }
 

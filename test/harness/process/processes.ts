@@ -16,10 +16,13 @@ export const PROGRAM = join(installedDirectory(root), "kvraft.cjs");
 /** The URL of `kvraft/server` in the same package. */
 export const BUILT_SERVER = pathToFileURL(join(installedDirectory(root), "dist/bundle/esm/server.js")).href;
 
+const { NODE_COMPILE_CACHE = "", NODE_OPTIONS = "" } = process.env;
+
 /**
- * The command as a shell script. It names the compile cache, because the tests give their shells almost no variables.
+ * The command as a shell script. The tests give their shells almost no variables, so it names the compile cache and the
+ * startup snapshot of CI. The two belong together: a process with only one of them overwrites the others' cache.
  */
-const KVRAFT_SCRIPT = shell`NODE_COMPILE_CACHE=${process.env["NODE_COMPILE_CACHE"] ?? ""} exec ${process.execPath} ${PROGRAM} "$@"`;
+const KVRAFT_SCRIPT = shell`NODE_COMPILE_CACHE=${NODE_COMPILE_CACHE} NODE_OPTIONS=${NODE_OPTIONS}" $NODE_OPTIONS" exec ${process.execPath} ${PROGRAM} "$@"`;
 
 /** Returns a script that runs `line`. If that begins with `kvraft` or `npx kvraft`, the program replaces the shell. */
 export function scriptFor(line: string): string {

@@ -12,8 +12,9 @@ export class FileOrder extends BaseSequencer {
 
 function rankOf(path: string): number {
   const source = readFileSync(path, "utf8");
-  // A lab's file is small but runs long. At the end of a run it would leave the other cores idle.
-  if (source.includes("/runner/runner.js")) return 0;
+  // The files of the labs and of the stored data are small but run long. At the end of a run they would leave the other
+  // cores idle.
+  if (source.includes("/runner/runner.js") || path.includes("/test/stored/")) return 0;
   // After a reset of the modules, the next file in that process would load and optimize the simulator again.
   return source.includes("vi.resetModules(") ? 2 : 1;
 }
