@@ -111,7 +111,7 @@ install_deployment() {
   install=$(sed -n 's/^RUN \(npm install .*\) \/tmp\/package\/\*.tgz$/\1/p' deploy/docker/Dockerfile)
   # shellcheck disable=SC2086 -- the words of a command
   npm_config_prefix=$to npm_config_before=$PUBLISHED_BEFORE $install "$scratch"/kvraft-*.tgz yaml@2.9.1 || return
-  type -P systemd-analyze >/dev/null || { apt-get update -qq && apt-get install -y -qq systemd >/dev/null; } || return
+  type -P systemd-analyze >/dev/null || install_debian systemd || return
   micromamba create -y -q -p "$to/compose" -c conda-forge docker-compose || return
   ln -s "$to/compose/bin/docker-compose" "$to/bin/" || return
   type -P promtool >/dev/null || (cd "$to" && unpack_promtool)
@@ -119,8 +119,8 @@ install_deployment() {
 
 # The package is only unpacked, because installing it would start a server. Newer systems have promtool in a package of its own.
 unpack_promtool() {
-  download() { apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus; }
-  download || { apt-get update -qq && download; } || return
+  download() { apt_get download promtool 2>/dev/null || apt_get download prometheus; }
+  download || { apt_get update && download; } || return
   dpkg -x prom*.deb prometheus && ln -s "$PWD/prometheus/usr/bin/promtool" bin/
 }
 
