@@ -190,8 +190,8 @@ describe("clerk: timeouts and cancellation", () => {
   test("a write that waits behind another one was not sent", () =>
     clerkStory(5, {}, async ({ runtime, cluster, clerk, tap }) => {
       await clerk.put("x", "a");
-      const leader = await cluster.leader();
-      cluster.isolate(leader);
+      // A majority could elect a leader and finish the first write in time.
+      cluster.partition([0], [1], [2]);
       const first = track(clerk.put("x", "b", { timeoutMs: 600 }));
       await runtime.clock.sleep(10);
       await expect(clerk.put("x", "c", { timeoutMs: 300 })).rejects.toMatchObject({
