@@ -23,7 +23,7 @@ import * as pageDisk from "../../../tools/visualizer/page/shims/node-disk.js";
 import { crc32 as pageCrc32 } from "../../../tools/visualizer/page/shims/zlib.js";
 import { States } from "../../../tools/visualizer/page/state.js";
 import { type ClusterObserver, ENGINE_NAMES, generatePlan, runPlan } from "../../../tools/sweep/index.js";
-import { SEED, seedsOf } from "../../harness/runner/depth.js";
+import { SEED, seedsOf, storedSeed } from "../../harness/runner/depth.js";
 import { longRecord, smallRecord } from "./records.js";
 
 describe("a record", () => {
@@ -168,6 +168,14 @@ describe("of a recorded run", () => {
       expect(count).toBeGreaterThan(10);
     },
   );
+
+  test("a write that is logged twice is traced to the apply of its first copy", { tags: "slow" }, async () => {
+    const run = new Run((await recordPlan(generatePlan(storedSeed(481_312_383_246), "paxos"))).record);
+    const write = run.operations.find(({ name, argument }) => name === "put" && argument.includes("2.14;"))!;
+    const { links } = chainOf(run, write);
+    const stages = links.filter(({ text }) => /^S1 (appends|commits|applies)/.test(text)).map(({ stage }) => stage);
+    expect(stages).toEqual(["append", "append", "commit", "apply", "apply"]);
+  });
 });
 
 describe("the page's polyfills for Node APIs", () => {

@@ -1,6 +1,7 @@
 // Finds the events that one client operation caused, which the visualizer's timeline view highlights when the user
 // selects that operation.
 
+import { getOrMake } from "../../../runtime/index.js";
 import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import { isRead, type Message, type Operation, type Run } from "./run.js";
 import { VERBS } from "./event-text.js";
@@ -69,8 +70,8 @@ class Tracer {
   /** The texts of the requests that carry the operation. */
   readonly #texts = new Set<string>();
   readonly #entries = new Set<number>();
-  /** The log index of the operation's entry, or 0 until it is appended. */
-  #index = 0;
+  /** By server, the log indexes at which it holds the operation. A request that is resent may be logged twice. */
+  readonly #indexes = new Map<number, Set<number>>();
   #committed = false;
 
   constructor(run: Run, operation: Operation) {
@@ -103,7 +104,7 @@ class Tracer {
         break;
       case EventKind.apply:
         // In an `apply` event, column `a` is the server and `b` the log index.
-        if (run.b[event] === this.#index && this.#index > 0) {
+        if (this.#indexes.get(run.a[event] as number)?.has(run.b[event] as number)) {
           this.#add(event, "apply", `${actorName(run.a[event] as number)} applies it`);
         }
         break;
@@ -165,23 +166,28 @@ class Tracer {
 
   #step(event: number): void {
     const run = this.#run;
-    const who = actorName(run.a[event] as number);
+    const server = run.a[event] as number;
+    const who = actorName(server);
+    const indexes = getOrMake(this.#indexes, server, () => new Set());
     // In this step the server stored the entries `e` from index `f` on, and its commit index became `c`.
-    const { f, e = [], c } = run.step(event);
-    const at = e.findIndex((entry) => this.#entries.has(entry) || this.#holdsRequest(run.entryText(entry)));
-    if (f !== undefined && at >= 0) {
-      const entry = e[at] as number;
-      const isFirst = !this.#entries.has(entry);
+    const { f = 0, e = [], c } = run.step(event);
+    for (const [offset, entry] of e.entries()) {
+      const index = f + offset;
+      const isKnown = this.#entries.has(entry);
+      if (!isKnown && !this.#holdsRequest(run.entryText(entry))) {
+        indexes.delete(index);
+        continue;
+      }
       this.#entries.add(entry);
-      this.#index = f + at;
-      const place = `${this.#index}·t${run.entryTerm(entry)}`;
+      indexes.add(index);
+      const place = `${index}·t${run.entryTerm(entry)}`;
       this.#add(
         event,
-        isFirst ? "append" : "replicate",
-        `${who} ${isFirst ? "appends" : "stores"} it as entry ${place}`,
+        isKnown ? "replicate" : "append",
+        `${who} ${isKnown ? "stores" : "appends"} it as entry ${place}`,
       );
     }
-    if (c !== undefined && this.#index > 0 && c >= this.#index && !this.#committed) {
+    if (c !== undefined && c >= Math.min(...indexes) && !this.#committed) {
       this.#committed = true;
       this.#add(event, "commit", `${who} commits it`);
     }
