@@ -10,6 +10,8 @@ import { ETCD_METHOD, type EtcdCall, type EtcdMethods, type EtcdReply } from "./
 import { APP_USER, Program } from "./program.js";
 
 const CALL_TIMEOUT_MS = 2000;
+/** On slow disks, the timeout grows by this many syncs, because a write waits for the one in flight and for its own. */
+const CALL_TIMEOUT_SYNCS = 2;
 /** A client of etcd retries after these statuses. */
 const PASSING: readonly number[] = [Status.unavailable, Status.deadlineExceeded];
 
@@ -75,7 +77,7 @@ export class EtcdProgram extends Program {
     method: K,
     request: EtcdMethods[K]["request"],
   ): Promise<EtcdMethods[K]["response"] | null> {
-    const { clock, pool } = this.fleet;
+    const { clock, pool, slowSyncMs } = this.fleet;
     const { members } = this.store.home;
     if (members.length === 0) return null;
     const known = members.find((member) => member === this.#endpoint);
@@ -84,7 +86,7 @@ export class EtcdProgram extends Program {
     const end = this.host.end(machine.host.name, () => machine.service === endpoint);
     const call: EtcdCall = { method, token: this.#token, request };
     const sinceMs = clock.now();
-    const timeout = clock.sleep(CALL_TIMEOUT_MS).then(() => null);
+    const timeout = clock.sleep(CALL_TIMEOUT_MS + CALL_TIMEOUT_SYNCS * slowSyncMs).then(() => null);
     const reply = await Promise.race([end.call<EtcdReply>(ETCD_METHOD, call), timeout]);
     if (reply !== null && "response" in reply) return reply.response as EtcdMethods[K]["response"];
     this.#endpoint = undefined;
