@@ -8,7 +8,7 @@ import { ROOT } from "./lib/package.js";
 
 /** What each benchmark measures. Its program is the file of the same name in this folder. */
 const BENCHMARKS: Readonly<Record<string, string>> = {
-  etcd: "the same loads on kvraft and on etcd, or on a release: --rival 0.14.0",
+  etcd: "the same loads on kvraft and on etcd, or on a release: --rival 0.15.0",
   "etcd-reads": "the CPU time of lists and gets at an earlier revision, and of a snapshot, beside etcd",
   chart: "draws the ratios of docs/reference/performance.md; --check only compares",
   scale: "cost per operation at a usual size and at ten times that",

@@ -36,7 +36,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: backup
-              image: registry.example.com/kvraft:0.15.0
+              image: registry.example.com/kvraft:0.16.0
               # The command removes old backups only after the new one is complete and on disk.
               args: [backup, /backups, --keep, "14", --timeout, 60s]
               env:

@@ -95,7 +95,7 @@ spec:
       containers:
         - name: kvraft
           # Build this image from ../docker/Dockerfile, and push it to your registry.
-          image: registry.example.com/kvraft:0.15.0
+          image: registry.example.com/kvraft:0.16.0
           args: [serve]
           envFrom:
             - configMapRef: { name: kvraft }

@@ -1,2 +1,2 @@
 /** The version of this package. A test compares it with package.json. */
-export const RELEASE = "0.15.0";
+export const RELEASE = "0.16.0";

@@ -49,8 +49,6 @@ test("workers of both releases are killed in a deploy and a rollback, and each t
   const TASKS = 200;
   const steps = [current, current, latest, latest];
   const workers = [await start(latest), await start(latest)];
-  await until(WAIT_MS, "the workers have registered", async () => (await queue.status(LIMIT)).workers.length === 2);
-  await expect(queue.pause(LIMIT)).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
   for (const [step, build] of steps.entries()) {
     const numbers = Array.from({ length: TASKS }, (_, i) => step * TASKS + i);
     await Promise.all(numbers.map((n) => adders[n % 2].add(n, { ...LIMIT, ...(n % 3 === 0 && { id: `id-${n}` }) })));

@@ -52,8 +52,7 @@ describe.each([
     await browser.call(old, "logout");
     for (const user of ["bob", "eve"]) {
       await browser.call(upgraded, "login", user);
-      // Under Fastify, the latest release must not load it, because it could save it after the next logout and login.
-      expect(await browser.call(old, "me")).toEqual(start === startExpress ? { user } : {});
+      expect(await browser.call(old, "me")).toEqual({ user });
       await browser.call(old, "logout");
       expect(await browser.call(upgraded, "me")).toEqual({});
     }
@@ -68,9 +67,7 @@ describe.each([
       await browser.call(apps.old, "logout");
       await browser.call(apps.upgraded, "login", "bob");
       await finish();
-      // Under Express, the latest release cannot tell the two sessions apart, and so ends both.
-      const endsBoth = which === "old" && start === startExpress;
-      expect(await browser.call(apps.upgraded, "me")).toEqual(endsBoth ? {} : { user: "bob" });
+      expect(await browser.call(apps.upgraded, "me")).toEqual({ user: "bob" });
     },
   );
 });

@@ -77,6 +77,8 @@ const SINCE = {
   "random-moves": "0.2.0",
   shared: "0.6.0",
   queues: "0.14.0",
+  "steered-queues": "0.15.0",
+  jobs: "0.15.0",
 } as const;
 
 /** The kinds that only one release has. */

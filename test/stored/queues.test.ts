@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 
 import { openQueue } from "../../queue/index.js";
-import { deadLettersOf } from "../queue/story.js";
+import { deadLettersOf, tasksOf } from "../queue/story.js";
 import { clerkOf, fixturesOf, forEachImage } from "./checks.js";
 import { StoredWorld } from "./simulated.js";
 
@@ -43,6 +43,34 @@ test.each(fixturesOf("queues"))("$name: each task runs once, waits, or is a dead
       expect(await deadLettersOf(queueOf("dead"))).toMatchObject([
         { id: "id/dead", data: "dead", attempt: 1, error: "Error: bounced" },
       ]);
+    }),
+  ),
+);
+
+test.each(fixturesOf("steered-queues"))("$name: a pause, the tasks' errors and a removal last", (fixture) =>
+  forEachImage(fixture, (image) =>
+    StoredWorld.run(image, async (world) => {
+      await world.start();
+      const queueOf = (state: string) => openQueue<string>(clerkOf(world), `queues/${state}`);
+      const errorsOf = async (state: string) => (await tasksOf(queueOf(state))).map(({ error }) => error);
+      expect(await errorsOf("failed")).toEqual([expect.stringMatching(/^Error: not sent.*ECONNRESET/s)]);
+      expect(await errorsOf("throttled")).toEqual([expect.stringContaining("HTTP 429")]);
+      expect(await deadLettersOf(queueOf("refused"))).toMatchObject([
+        { id: "id/refused", error: expect.stringContaining("HTTP 410") },
+      ]);
+      expect(await queueOf("paused").status()).toMatchObject({ paused: true });
+
+      const ran = [];
+      for (const state of ["paused", "removed", "failed", "throttled", "refused"]) {
+        queueOf(state).work(({ data, failures }) => void ran.push([data, failures]));
+      }
+      await world.runtime.clock.sleep(5000);
+      expect(ran.splice(0)).toEqual([["throttled", 1]]);
+
+      await queueOf("paused").resume();
+      await world.runtime.clock.sleep(5000);
+      expect(ran).toEqual([["paused", 0]]);
+      expect(await queueOf("removed").add("again", { id: "id/removed" })).toBe(true);
     }),
   ),
 );

@@ -126,6 +126,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 6,
   },
+  {
+    name: "0.15.0",
+    version: "0.15.0",
+    commit: "0aa89db2f9bf59414f1a0ebcd0b4a9fb6c0db501",
+    dataFormat: 2,
+    clusterVersion: 6,
+  },
 ];
 
 /** The releases with the current data format, which the benchmarks can run. Their versions are distinct. */

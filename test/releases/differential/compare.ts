@@ -16,11 +16,7 @@ export interface Observed {
 type Announcement = (fact: Fact, value: string, program: Program) => boolean;
 
 /** The differences from the latest release that the changelog announces. */
-const ANNOUNCED: readonly Announcement[] = [
-  // Through a wrapped Clerk, the save of a loaded session first looks for a logout.
-  ({ topic, calls: [call] }) =>
-    ["trace", "traced results"].includes(topic) && call.method === "sessions.set with a date",
-];
+const ANNOUNCED: readonly Announcement[] = [];
 
 export async function observe(build: Build, program: Program, timingSeed?: number): Promise<Observed> {
   const { version } = readManifest(build.directory);

@@ -12,10 +12,11 @@ import { ROOT } from "../../harness/documents.js";
 import { FIXTURES, TRANSCRIPTS, writeFixture, type Image, type Kind } from "../fixture.js";
 import type { Library } from "../sample.js";
 import { recordBackups, recordCluster, recordHeld, recordMembers } from "./clusters.js";
+import { recordJobs } from "./jobs.js";
 import { recordRandomLog, recordRandomMoves } from "./logs.js";
 import type { Writer } from "./old-cluster.js";
 import { recordCallbacks, recordDamagedText, recordStore } from "./programs.js";
-import { recordQueues } from "./queues.js";
+import { recordQueues, recordSteeredQueues } from "./queues.js";
 import { recordSharded, recordShardedBackup } from "./shards.js";
 import { recordTranscripts } from "./transcripts.js";
 
@@ -37,6 +38,8 @@ const RECORDERS: Record<Kind, (writer: Writer, engine: EngineName) => Promise<Im
   "damaged-text": recordDamagedText,
   held: recordHeld,
   queues: recordQueues,
+  "steered-queues": recordSteeredQueues,
+  jobs: recordJobs,
 };
 
 const damagesText = process.versions.node.localeCompare("25.4", "en", { numeric: true }) >= 0;
