@@ -7,14 +7,8 @@ import { join } from "node:path";
 import { ConfigError, withConfigErrors } from "./error.js";
 import { resolveSeeds, type SeedAddress } from "./seed-addresses.js";
 import { clusterSettings, DEFAULT_DATA_DIR, splitNodes, type ClusterConfig } from "./settings.js";
-import {
-  clusterPart,
-  combine,
-  readConfigFile,
-  refuseMisspeltVariables,
-  type Environment,
-  type RawConfig,
-} from "./sources.js";
+import { clusterPart, combine, readConfigFile, type Environment, type RawConfig } from "./sources.js";
+import { refuseMisspeltVariables } from "./unknown-variables.js";
 
 /** The client configuration that `kvraft cluster` writes into its data directory. */
 export const CLUSTER_FILE = "cluster.json";

@@ -2,7 +2,8 @@ import { describe, expect, test } from "vitest";
 
 import { resolveNode } from "../../../server/config/config.js";
 import { nodeSettings } from "../../../server/config/settings.js";
-import { combine, unknownVariables } from "../../../server/config/sources.js";
+import { combine } from "../../../server/config/sources.js";
+import { unknownVariables } from "../../../server/config/unknown-variables.js";
 import type { GroupStatus, NodeStatus } from "../../../server/index.js";
 import { refusalOf } from "../../../server/node/monitoring/http.js";
 import { NodeMetrics } from "../../../server/node/monitoring/metrics.js";

@@ -3,7 +3,8 @@ import { describe, expect, test } from "vitest";
 import { advertisedUrl } from "../../../server/node/ports/etcd-port.js";
 import { resolveNode } from "../../../server/config/config.js";
 import { nodeSettings } from "../../../server/config/settings.js";
-import { combine, unknownVariables } from "../../../server/config/sources.js";
+import { combine } from "../../../server/config/sources.js";
+import { unknownVariables } from "../../../server/config/unknown-variables.js";
 import { openStore } from "../../../server/index.js";
 import { configErrorOf } from "../../harness/process/nodes.js";
 

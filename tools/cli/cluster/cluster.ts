@@ -21,7 +21,7 @@ import {
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "../../../server/config/settings.js";
 import { partOfMemory } from "../../../server/config/state-limits.js";
-import { refuseMisspeltVariables } from "../../../server/config/sources.js";
+import { refuseMisspeltVariables } from "../../../server/config/unknown-variables.js";
 import { WrongDirectoryError } from "../../../server/node/identity/identity-file.js";
 import { misplacedIn } from "../../../server/node/identity/misplaced.js";
 import { addCommand, readFlags } from "../command.js";

@@ -4,7 +4,8 @@
 
 import { sourcesOf } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";
-import { isServiceLink, type UnknownVariable } from "../../../server/config/sources.js";
+import { isServiceLink } from "../../../server/config/sources.js";
+import type { UnknownVariable } from "../../../server/config/unknown-variables.js";
 
 const NO_SETTING = "there is no such setting, so leave it out";
 
