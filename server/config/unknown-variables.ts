@@ -15,11 +15,16 @@ export interface UnknownVariable {
   readonly message: string;
 }
 
+/** Returns the variables that a process with these settings reads, each with the path of its setting. */
+function pathsByVariable(settings: Settings): Map<string, string> {
+  // A setting without a help text, such as the inline `tls.cert`, has no variable.
+  const sources = sourcesOf(settings).filter(({ setting }) => setting.help !== "");
+  return new Map([["KVRAFT_CONFIG", "config"], ...sources.map(({ variable, path }) => [variable, path] as const)]);
+}
+
 /** Lists the variables that look like settings but are none. */
 export function unknownVariables(environment: Environment): UnknownVariable[] {
-  // A setting without a help text has no variable.
-  const settings = sourcesOf(nodeSettings).filter(({ setting }) => setting.help !== "");
-  const names = ["CONFIG", ...settings.map(({ variable }) => variable.slice(PREFIX.length))];
+  const names = [...pathsByVariable(nodeSettings).keys()].map((variable) => variable.slice(PREFIX.length));
   return Object.keys(environment).flatMap((variable) => {
     const [, name] = /^KV_?RAFT_(.*)/i.exec(variable) ?? [];
     // `kvraft lock` passes KVRAFT_TOKEN to its command.
@@ -39,36 +44,55 @@ export function unknownVariables(environment: Environment): UnknownVariable[] {
 }
 
 /**
- * Refuses a variable that stands for one of `settings`: its former name, or a typo or a listed guess while that setting
- * is missing. A process that ran without the setting could use the wrong directory or cluster, or ask for no secret.
- * Any other variable may be the deployment's own. `given` has the settings and flags that the process has got.
+ * Refuses a variable that stands for one of `settings`: its former name, or a mistaken name while that setting is
+ * missing. A process that ran without the setting could use the wrong directory or cluster, or ask for no secret. Any
+ * other variable may be the deployment's own. `given` has the settings and flags that the process has got.
  * @throws ConfigError
  */
 export function refuseMisspeltVariables(environment: Environment, given: RawConfig, settings: Settings): void {
-  const paths = new Map(sourcesOf(settings).map(({ variable, path }) => [variable, path]));
-  paths.set("KVRAFT_CONFIG", "config");
-  // A client has the flag --group instead of this setting.
-  if (!paths.has("KVRAFT_GROUPS")) paths.set("KVRAFT_GROUPS", "group");
-  // A secret is the same setting whether it is given inline or as a file.
-  const settingOf = (path: string): string => path.replace(/(?<=secret)File$/i, "");
-  const present = [...paths].flatMap(([variable, path]) =>
-    valueAt(given, path) === undefined && !variableText(variable, environment) ? [] : settingOf(path),
-  );
+  const isNode = settings === nodeSettings;
+  const paths = pathsByVariable(settings);
+  const inVariables = [...paths].flatMap(([variable, path]) => (variableText(variable, environment) ? path : []));
+  const isGiven = (path: string): boolean => valueAt(given, path) !== undefined || inVariables.includes(path);
 
   for (const { variable, meant = "", message } of unknownVariables(environment)) {
-    const path = paths.get(meant);
+    // A client has the flag --group, which has no variable.
+    const path = !isNode && lettersOf(variable) === "GROUP" ? "group" : paths.get(meant);
     if (path === undefined || !environment[variable]) continue;
-    const typed = lettersOf(variable);
-    const name = lettersOf(meant);
-    const isFormerName = replacementOf(typed, [name]) !== undefined;
-    const isSlip = GUESSES[typed] === name || editDistance(typed, name) <= MAX_SLIPPED_LETTERS;
-    if (isFormerName || (isSlip && !present.includes(settingOf(path)))) {
+    const isFormerName = replacementOf(lettersOf(variable), [lettersOf(meant)]) !== undefined;
+    // A credential is the same setting whether it is given inline or as a file.
+    const inline = path.replace(/File$/, "");
+    const isMissing = !isGiven(inline) && !isGiven(`${inline}File`);
+    // A node without a credential lets strangers in, so less evidence is enough. The nodes refuse such a client.
+    const isMistake = isSlip(variable, meant) || (isNode && resemblesCredential(variable, meant));
+    if (isFormerName || (isMissing && isMistake && !isDescriptive(variable, meant))) {
       throw new ConfigError(variable, `${message} Rename or unset it`);
     }
   }
 }
 
 const MAX_SLIPPED_LETTERS = 2;
+
+/** Whether a variable is a typo of the variable `meant`, or a listed guess at it. */
+function isSlip(variable: string, meant: string): boolean {
+  const typed = lettersOf(variable);
+  const name = lettersOf(meant);
+  return GUESSES[typed] === name || editDistance(typed, name) <= MAX_SLIPPED_LETTERS;
+}
+
+/** Whether both variables mention a credential. KVRAFT_SCRIPT_FILE does not, although it is near one that does. */
+function resemblesCredential(variable: string, meant: string): boolean {
+  return /SECRET|TLS/.test(meant) && /SECRET|TLS|SSL|CERT|KEY/.test(lettersOf(variable));
+}
+
+/** The words of variables that describe something, or belong to another system: KVRAFT_SECRET_ARN holds no secret. */
+const DESCRIPTIVE_WORDS =
+  /(?<!FILE)_(NAME|ID|ARN|REF|URL|URI|TAG|TYPE|MODE|ROLE|SIZE|LEN|TTL|AGE|TIME|DAYS|JWT)(?=_|$)/g;
+
+/** Whether a variable has a descriptive word that `meant` lacks. */
+function isDescriptive(variable: string, meant: string): boolean {
+  return [...variable.toUpperCase().matchAll(DESCRIPTIVE_WORDS)].some(([, word]) => !meant.includes(word as string));
+}
 
 /** Returns a variable's name in upper case, without its prefix and separators. */
 const lettersOf = (variable: string): string => variable.toUpperCase().replace(/^KV_?RAFT_|[-_]/g, "");
@@ -81,20 +105,42 @@ const GUESSES: Readonly<Record<string, string>> = {
   DATADIRECTORY: "DATADIR",
   DATAFOLDER: "DATADIR",
   DATAPATH: "DATADIR",
+  ETCDCAFILE: "ETCDTLSCAFILE",
+  ETCDCERTFILE: "ETCDTLSCERTFILE",
+  ETCDKEYFILE: "ETCDTLSKEYFILE",
   SECRETFILEPATH: "SECRETFILE",
   SECRETPATH: "SECRETFILE",
 };
+
+/** The usual names of each credential, without their separators. */
+const CREDENTIAL_GUESSES: Readonly<Record<string, RegExp>> = {
+  SECRET: /^(CLUSTER|SHARED|AUTH|PEER)?SECRET(KEY|TOKEN)?$/,
+  TLSCAFILE: /^(M?TLS|SSL)(ROOT|TRUSTED)?CA(CERT|BUNDLE)?$/,
+  TLSCERTFILE: /^(M?TLS|SSL)(CERT|CRT|CERTIFICATE)$/,
+  TLSKEYFILE: /^(M?TLS|SSL)(PRIVATE)?KEY$/,
+};
+
+/** Returns the letters of the credential's variable that `typed` spells out in other words, if there is one. */
+function guessedCredential(typed: string): string | undefined {
+  // The prefix says whose credential it is. The rest of the name may end with its location, or with its encoding.
+  const parts = /^(ETCD|PREVIOUS)?(.*?)(?:(FILE|FILENAME|FILEPATH|PATH|DIR)|PEM|DATA|VALUE|CONTENTS?|BASE64|B64)?$/;
+  const [, prefix = "", stem = "", location] = parts.exec(typed) ?? [];
+  const name = Object.keys(CREDENTIAL_GUESSES).find((each) => CREDENTIAL_GUESSES[each]?.test(stem));
+  if (name === undefined) return undefined;
+  return prefix + (name === "SECRET" && location !== undefined ? "SECRETFILE" : name);
+}
 
 /**
  * Returns the one of `names` that is guessed at, or differs only in separators and letter case, or else the nearest.
  */
 function mostSimilar(name: string, names: readonly string[]): string | undefined {
   const typed = lettersOf(name);
-  return names.find((each) => lettersOf(each) === (GUESSES[typed] ?? typed)) ?? nearest(name, names);
+  const letters = GUESSES[typed] ?? guessedCredential(typed) ?? typed;
+  return names.find((each) => lettersOf(each) === letters) ?? nearest(name, names);
 }
 
 function hintFor(name: string, meant: string | undefined): string {
   // KVRAFT_GROUP may be meant for a client's flag --group, which has no variable, or for a node's setting `groups`.
-  if (name === "GROUP") return "; give a client --group, and a node KVRAFT_GROUPS.";
+  if (lettersOf(name) === "GROUP") return "; give a client --group, and a node KVRAFT_GROUPS.";
   return meant === undefined ? "" : `; did you mean ${meant}?`;
 }
