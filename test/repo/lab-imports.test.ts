@@ -39,9 +39,9 @@ test.each([
   expect(modules.length).toBeLessThanOrEqual(limit);
 });
 
-test("a failure's report loads the visualizer only if it writes a page", () => {
+test("a failure's report loads the recorder only if it writes a page", () => {
   const file = "test/tools/labs/failure.test.ts";
   const { modules } = run(file, "without a journal", [file]);
   expect(modules).toContain("tools/labs/student/failure.ts");
-  expect(modules.filter((path) => path.startsWith("tools/visualizer/"))).toEqual([]);
+  expect(modules).not.toContain("tools/labs/reports/recording.ts");
 });

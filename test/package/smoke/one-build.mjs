@@ -1,12 +1,14 @@
-// Checks the shape of the installed package. The argument is the path of esbuild.
+// Checks the shape of the installed package. The arguments are the paths of esbuild and of package-layout.mjs.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
+import { basename } from "node:path";
 import { test } from "node:test";
 
 import { openStore } from "kvraft/server";
 
-const [esbuild] = process.argv.slice(2);
+const [esbuild, layout] = process.argv.slice(2);
+const { PROGRAMS } = await import(layout);
 const PACKAGE = "node_modules/kvraft";
 const CHUNKS = `${PACKAGE}/dist/bundle/esm`;
 
@@ -47,6 +49,21 @@ await test("the chunks are the only ES code, and hold each module once", () => {
   const modules = code.flatMap(modulesIn);
   assert.ok(modules.includes("raft/core/leader.js"));
   assert.deepEqual(modules, [...new Set(modules)]);
+});
+
+// The bundler may put a shared module into a program's chunk. Whatever needs that module then runs the program.
+await test("each program is in its own ES chunk, which no chunk imports", () => {
+  const chunks = files.filter((path) => /\/dist\/bundle\/.*\.c?js$/.test(path));
+  const texts = chunks.map((path) => [path, readFileSync(path, "utf8")]);
+  const matching = (pattern) => texts.filter(([, text]) => pattern.test(text)).map(([path]) => path);
+  const importersOf = (chunk) => matching(new RegExp(`\\b(from|import|require)[ (]+["'\`][./\\w]*/${basename(chunk)}`));
+
+  for (const chunk of chunks.filter((path) => /\/engine-/.test(path))) assert.notDeepEqual(importersOf(chunk), []);
+  for (const [name, module] of Object.entries(PROGRAMS)) {
+    const chunk = `${CHUNKS}/${name}.js`;
+    assert.deepEqual(matching(new RegExp(`^// ${module.replace("./", "")}$`, "m")), [chunk]);
+    assert.deepEqual(importersOf(chunk), [], `these chunks run the program ${name}`);
+  }
 });
 
 await test("a stack trace has the names of the source", async (t) => {

@@ -3,7 +3,15 @@
 
 import type { ObservedCall } from "../../../labrpc/internal.js";
 import { decode, getOrMake } from "../../../runtime/index.js";
-import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../../sim/internal.js";
+import {
+  clientActor,
+  describeData,
+  inspectorHtml,
+  RunRecorder,
+  type HistoryFunction,
+  type RunRecord,
+} from "../../../sim/internal.js";
+import { writeText } from "../../../sim/output/index.js";
 import { hintsOf } from "./hints.js";
 import { replyOf } from "../journal/facts.js";
 import { pathOf, type Fact, type Journal } from "../journal/journal.js";
@@ -52,6 +60,11 @@ export function recordOf(journal: Journal, { title, seed, replay, text, error }:
   recording.recorder.violation("failed", text);
   const outcome = { ok: false, text, hints: hintsOf(journal, error) };
   return { ...recording.recorder.finish({ outcome }), isFromOutside: true };
+}
+
+/** Writes the visualizer's page of a failed run. @throws InvalidArgumentError if the file cannot be written */
+export function writeRecording(file: string, journal: Journal, ending: Ending): void {
+  writeText(file, inspectorHtml(recordOf(journal, ending)));
 }
 
 /** Carries facts over into a record. */

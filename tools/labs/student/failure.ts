@@ -56,10 +56,9 @@ function missing(what: string, error: unknown): string[] {
 async function writePage(failure: Failure, replay: string, folder: string | null): Promise<string[]> {
   const { title, seed, error, journal } = failure;
   if (journal === null || folder === null) return [];
-  // The visualizer takes seconds to load under vitest, and a rule test's failure has no page.
-  const { writeInspector } = await import("../../visualizer/index.js");
-  const { recordOf } = await import("../reports/recording.js");
+  // The recorder takes seconds to load under vitest, and a rule test's failure has no page.
+  const { writeRecording } = await import("../reports/recording.js");
   const page = join(folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
-  writeInspector(page, recordOf(journal, { title, seed, replay, text: messageOf(error), error }));
+  writeRecording(page, journal, { title, seed, replay, text: messageOf(error), error });
   return [`  See the whole run in a browser: ${page}`];
 }

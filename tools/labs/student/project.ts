@@ -5,7 +5,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { InvalidArgumentError, shellWord } from "../../../runtime/index.js";
-import { checkWritable } from "../../visualizer/index.js";
+import { checkWritable } from "../../../sim/output/index.js";
 import { packPackage } from "./tarball.js";
 
 interface Manifest {
