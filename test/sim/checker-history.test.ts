@@ -144,13 +144,13 @@ describe("checker: command line", () => {
   test("0: linearizable", async () => {
     const { code, out, err } = await kvraft(["check", file(good)]);
     expect({ code, err }).toEqual({ code: 0, err: "" });
-    expect(out).toMatch(/^linearizable: 1 operations on 1 keys, \d+ ms\n/);
+    expect(out).toMatch(/^linearizable: 1 operation on 1 key, \d+ ms\n/);
   });
 
   test("1: not linearizable, with the window", async () => {
     const { code, out } = await kvraft(["check", file(bad)]);
     expect(code).toBe(1);
-    expect(out).toMatch(/^not-linearizable: 2 operations on 1 keys/);
+    expect(out).toMatch(/^not-linearizable: 2 operations on 1 key,/);
     expect(out).toContain(`process 0  put "1"        |--|         <- from here`);
   });
 

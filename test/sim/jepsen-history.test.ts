@@ -71,7 +71,7 @@ describe("kvraft check: the syntax of Jepsen's files", () => {
     "jepsen.log without a dash": (read) => columns(read, "INFO [worker 0] jepsen.print: "),
   };
   test.each(Object.entries(forms))("%s", async (_, form) => {
-    expect(await check(form(1))).toMatchObject({ code: 0, out: expect.stringContaining(": 2 operations on 1 keys") });
+    expect(await check(form(1))).toMatchObject({ code: 0, out: expect.stringContaining(": 2 operations on 1 key,") });
     expect(await check(form(2))).toMatchObject({ code: 1, err: "" });
   });
 

@@ -1,7 +1,7 @@
 // The text that `kvraft sweep` prints: plans, failures, verdicts and coverage. A plan describes one simulated run (its
 // cluster, clients and faults), and is generated from a seed.
 
-import { shellWord } from "../../../runtime/index.js";
+import { counted, shellWord } from "../../../runtime/index.js";
 import {
   describeChange,
   describeClocks,
@@ -32,9 +32,9 @@ export function describePlan(plan: Plan): string {
   const snapshots = kv.maxRaftState < 0 ? "no snapshots" : `snapshots from ${kv.maxRaftState} bytes`;
   return [
     ...describeShards(plan),
-    `${servers} servers${engine === "raft" ? "" : ` of ${engine}`}`,
-    `${clients.length} clients`,
-    `${operations} operations`,
+    `${counted(servers, "server")}${engine === "raft" ? "" : ` of ${engine}`}`,
+    counted(clients.length, "client"),
+    counted(operations, "operation"),
     ...describeScaleLoads(plan),
     `heartbeat ${raft.heartbeatMs} ms, election ${raft.electionTimeoutMinMs}-${raft.electionTimeoutMaxMs} ms`,
     ...(flags === "" ? [] : [flags]),
@@ -126,11 +126,12 @@ export function describeSweep(tally: Tally, seconds: number, warmSeedsPerSecond:
   const warm = warmSeedsPerSecond > 0 ? ` (${Math.round(warmSeedsPerSecond)} in the second half)` : "";
   const more = neverReached.length - MAX_NAMES;
   const names = `${neverReached.slice(0, MAX_NAMES).join(", ")}${more > 0 ? `, and ${more} more` : ""}`;
+  // A run stops at its violation, and a sweep at --max-failures. What they have not reached by then means nothing.
+  const verdict =
+    failures.length === 0 ? `never reached: ${names || "nothing"}\nall invariants held` : `${failures.length} FAILED`;
   return (
-    `${seeds} seeds in ${seconds.toFixed(1)} s, ${Math.round(seeds / seconds)} a second${warm}; ` +
-    `${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${operations} operations\n` +
-    `never reached: ${names || "nothing"}\n` +
-    (failures.length === 0 ? "all invariants held" : `${failures.length} FAILED`)
+    `${counted(seeds, "seed")} in ${seconds.toFixed(1)} s, ${Math.round(seeds / seconds)} a second${warm}; ` +
+    `${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${counted(operations, "operation")}\n${verdict}`
   );
 }
 

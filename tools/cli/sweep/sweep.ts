@@ -15,6 +15,7 @@ import type { Command } from "commander";
 
 import {
   boolean,
+  counted,
   integer,
   InvalidArgumentError,
   KvraftError,
@@ -170,7 +171,7 @@ async function runSweep(
   const progress = new Progress(count, err, process.stderr.isTTY);
   if (!json) {
     const more = listedSeeds.length === 0 ? "" : `, and ${listedSeeds.length} that failed once`;
-    out(`seeds ${firstSeed} to ${firstSeed + seeds - 1}${more}, on ${workers} threads\n`);
+    out(`seeds ${firstSeed} to ${firstSeed + seeds - 1}${more}, on ${counted(workers, "thread")}\n`);
   }
   const result = await sweep({
     engine,

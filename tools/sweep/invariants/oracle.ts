@@ -13,6 +13,7 @@ import {
   type MemberList,
 } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
+import { counted } from "../../../runtime/index.js";
 import { bits } from "../hash.js";
 import type { DurableState } from "./durable.js";
 import { LogOracle, type CommittedEntry } from "./log-oracle.js";
@@ -434,7 +435,7 @@ export class Oracle extends LogOracle {
     let holders = 0;
     for (const [slot, durable] of this.disks.entries()) if (durable.holds(index, term)) holders |= 1 << slot;
     if (this.members.isQuorum(members, holders)) return;
-    const where = `durable on ${bits(holders)} servers, which is no majority of ${describeMembers(members)}`;
+    const where = `durable on ${counted(bits(holders), "server")}, which is no majority of ${describeMembers(members)}`;
     this.fail("committedDurable", `leader ${server} commits (${index}, term ${term}), ${where}`);
   }
 
