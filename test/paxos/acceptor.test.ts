@@ -76,6 +76,15 @@ test("a promise waits for the disk, and so does a vote", () => {
   expect(voted.after).toBeGreaterThan(promised.after);
 });
 
+test("the answer to a probe does not wait for a vote that is being synced", () => {
+  const acceptor = new Acceptor();
+  const promised = acceptor.ask(prepare(100_001));
+  acceptor.persisted();
+  acceptor.ask(accept(100_001, 1, [value(100_001, "a")]));
+  const probed = acceptor.ask({ ...prepare(200_002), probe: true });
+  expect(probed.after).toBeLessThanOrEqual(promised.after);
+});
+
 test("a refusal is not a vote, even if it carries the ballot in which the sender leads again", () => {
   const acceptor = new Acceptor();
   acceptor.ask(prepare(100_001));
