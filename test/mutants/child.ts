@@ -21,8 +21,8 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
   return new Promise((resolve) => {
     const child = fork(join(copy, "test/mutants", basename(WORKER.pathname)), {
       execArgv: [],
-      // Node 20 parses these certificates at every start. A test is known to catch its mutant with the default seed.
-      env: { ...process.env, NODE_EXTRA_CA_CERTS: "", TEST_SEED: "1" },
+      // Node 20 parses these certificates at every start.
+      env: { ...process.env, NODE_EXTRA_CA_CERTS: "" },
       stdio: ["ignore", "ignore", "pipe", "ipc"],
       // The child gets its own process group, so that killing the group also ends any hung test process that it
       // started.

@@ -3,6 +3,7 @@ import { dirname, join } from "node:path";
 
 import { getOrMake } from "../../runtime/index.js";
 import { changedSources, transpile } from "./apply.js";
+import { needsBuiltTree, type BuiltTree } from "./built-tree.js";
 import { inChild, type Answer } from "./child.js";
 import { COURSE_JOB } from "./course-checks.js";
 import type { Mutant } from "./mutant.js";
@@ -36,6 +37,7 @@ export interface Tools {
   readonly compiled: string;
   /** The directory for copies of the compiled tree. */
   readonly scratch: string;
+  readonly builtTree: BuiltTree;
   /** Overrides each mutant's seed budget for the sweep. */
   readonly seeds: number | undefined;
   readonly firstSeed: number;
@@ -57,10 +59,10 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
       const start = performance.now();
       // Test files get the bug from the job. The other checks run a compiled copy.
       if (job.kind !== "script" && !existsSync(copy)) makeCopy(tools.compiled, copy, changed);
-      const answer = await inChild(job.kind === "script" ? tools.compiled : copy, job);
+      const answer = await runJob(job.kind === "script" ? tools.compiled : copy, job, tools);
       // Any check notices a crash on a missing name, so that proves nothing.
       const caught = answer.caught && !MISSING_NAME.test(answer.detail);
-      const control = caught ? { control: await runControl(tools.compiled, controlOf(job, answer)) } : {};
+      const control = caught ? { control: await runControl(controlOf(job, answer), tools) } : {};
       const budget = job.kind === "script" ? job.files.length : job.runs;
       const rule = job.kind === "lab" ? { rule: job.rule } : {};
       findings.push({ ...answer, caught, ...control, ...rule, check: job.kind, budget, ms: performance.now() - start });
@@ -69,6 +71,11 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
     rmSync(copy, { recursive: true, force: true });
   }
   return { mutant, findings, ms: performance.now() - begun };
+}
+
+function runJob(compiled: string, job: Job, { builtTree }: Tools): Promise<Answer> {
+  const isBuilt = job.kind === "script" && job.files.some(needsBuiltTree);
+  return isBuilt ? builtTree.run(compiled, job) : inChild(compiled, job);
 }
 
 /** Returns a job for each check that the mutant names, the cheapest first. */
@@ -81,7 +88,7 @@ function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Too
   if (scripts !== undefined) {
     const cache = join(tools.scratch, "module cache");
     const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);
-    jobs.push({ kind: "script", root, files: scripts, changed, cache });
+    jobs.push({ kind: "script", root, files: scripts, title: mutant.title, changed, cache });
   }
   if (plan !== undefined) jobs.push({ kind: "plan", file: planFile(root, plan), runs: 1 });
   if (power !== undefined) jobs.push({ kind: "power", firstSeed, shape: "mixed", syncErrorRate: 0, ...power });
@@ -109,8 +116,9 @@ function controlOf(job: Job, { test, seed }: Answer): Job {
 /** The controls that have begun. Many mutants are caught by the same test or seed, which need pass only once. */
 const controls = new Map<string, Promise<Answer>>();
 
-function runControl(compiled: string, job: Job): Promise<Answer> {
-  return getOrMake(controls, JSON.stringify([compiled, job]), () => inChild(compiled, job));
+function runControl(job: Job, tools: Tools): Promise<Answer> {
+  const { compiled } = tools;
+  return getOrMake(controls, JSON.stringify([compiled, job]), () => runJob(compiled, job, tools));
 }
 
 function pageOf({ name, bug }: Mutant, { pages }: Tools): { page?: Page } {

@@ -9,6 +9,10 @@ export interface ScriptJob {
   readonly files: readonly string[];
   /** The folder in which all jobs cache the transformed modules. */
   readonly cache: string;
+  /** The global setup of vitest, relative to `root`. */
+  readonly setup?: string;
+  /** Runs only the tests whose full names have these words. */
+  readonly title?: string | undefined;
   /** Runs only the test with this full name. */
   readonly only?: string | undefined;
   /** Sources that the mutant changes: absolute path and text. */
@@ -71,7 +75,7 @@ export interface Verdict {
   /** The invariant that was violated, or the test that failed. */
   readonly by: string;
   readonly detail: string;
-  /** The test that failed, if the job ran test files. */
+  /** The test that failed, if the job ran test files. Its file is relative to the job's root. */
   readonly test?: { readonly file: string; readonly name: string };
 }
 

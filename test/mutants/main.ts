@@ -5,6 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
+import { BuiltTree } from "./built-tree.js";
 import { compileTree, examine, type Report, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { headLines, isSurvivor, lineOf, problemOf, toJson } from "./report.js";
@@ -129,6 +130,7 @@ async function run(): Promise<boolean> {
       root,
       compiled: compileTree(root, scratch),
       scratch,
+      builtTree: new BuiltTree(root, join(scratch, "built")),
       seeds: values.seeds === undefined ? undefined : integer("seeds", values.seeds),
       firstSeed: integer("from", values.from),
       pages: values.pages === undefined ? undefined : preparePages(values.pages),

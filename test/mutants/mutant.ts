@@ -30,6 +30,8 @@ export interface Mutant {
   readonly course?: boolean | undefined;
   /** Test files of which at least one must fail. */
   readonly scripts?: readonly string[];
+  /** Runs only the tests of `scripts` whose titles have these words, because the tests before them take long. */
+  readonly title?: string;
   /** The sweep, with its oracles, must catch it within this many seeds. */
   readonly sweep?: number;
   /** The black-box checks, which see only what clients and operators see, must catch it within this many seeds. */

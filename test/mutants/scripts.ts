@@ -17,7 +17,8 @@ export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told>
     {
       root: job.root,
       config: false,
-      include: ["test/**/*.test.ts"],
+      include: ["test/**/*.test.ts", "test/**/*.release.ts"],
+      globalSetup: job.setup ?? [],
       watch: false,
       pool: "forks",
       maxWorkers: 1,
@@ -26,6 +27,7 @@ export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told>
       // The parent process ends a hook that hangs.
       hookTimeout: 0,
       tags: TAGS,
+      ...(job.title !== undefined && { testNamePattern: escaped(job.title) }),
       ...(job.only !== undefined && { testNamePattern: patternOf(job.only) }),
       bail: 1,
       env: { NODE_EXTRA_CA_CERTS: "", TEST_LIMIT_MS: "60000" },
@@ -64,7 +66,7 @@ function judge(vitest: Vitest): Told {
   const tests = modules.flatMap((module) => [...module.children.allTests()]);
   const failed = tests.find((test) => test.result().state === "failed");
   if (failed !== undefined) {
-    const test = { file: failed.module.moduleId, name: failed.fullName };
+    const test = { file: failed.module.relativeModuleId, name: failed.fullName };
     return { caught: true, by: test.name, detail: messageOf(failed), test };
   }
   // A file that cannot be loaded, or an unhandled error, also fails a run of the test suite.
@@ -79,8 +81,10 @@ function judge(vitest: Vitest): Told {
  * spaces.
  */
 function patternOf(fullName: string): RegExp {
-  const names = fullName.split(" > ").map((name) => name.replaceAll(/[\\^$.*+?()[\]{}|]/g, String.raw`\$&`));
+  const names = fullName.split(" > ").map(escaped);
   return new RegExp(`^${names.join(" (> )?")}$`);
 }
+
+const escaped = (text: string): string => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, String.raw`\$&`);
 
 const messageOf = (test: TestCase): string => test.result().errors?.[0]?.message ?? "";

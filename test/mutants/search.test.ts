@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
+import { BuiltTree } from "./built-tree.js";
 import { compileTree, examine, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, lineOf, problemOf, toJson } from "./report.js";
@@ -20,7 +21,8 @@ describe("a search from end to end", () => {
   const scratch = mkdtempSync(join(tmpdir(), "kvraft-mutants-test-"));
   let tools: Tools;
   beforeAll(() => {
-    tools = { root, compiled: compileTree(root, scratch), scratch, seeds: undefined, firstSeed: 1 };
+    const builtTree = new BuiltTree(root, join(scratch, "built"));
+    tools = { root, compiled: compileTree(root, scratch), scratch, builtTree, seeds: undefined, firstSeed: 1 };
   });
   afterAll(() => rmSync(scratch, { recursive: true, force: true }));
 
