@@ -30,6 +30,12 @@ import { shardMutants } from "./bugs/shards.js";
 import { snapshotMutants } from "./bugs/snapshots.js";
 import { stopSignMutants, reconcilerMutants } from "./bugs/stop-sign.js";
 import { storageFaultMutants } from "./bugs/storage-faults.js";
+import { adapterMutants } from "./bugs/variants/adapters.js";
+import { clerkKindMutants } from "./bugs/variants/clerk-kinds.js";
+import { engineMutants } from "./bugs/variants/engines.js";
+import { mixedReleaseMutants } from "./bugs/variants/mixed-releases.js";
+import { processMutants } from "./bugs/variants/processes.js";
+import { storedDataMutants } from "./bugs/variants/stored-data.js";
 import { COURSE_CHECKS } from "./course-checks.js";
 import { LAB_CHECKS } from "./lab-checks.js";
 import type { Mutant } from "./mutant.js";
@@ -69,6 +75,12 @@ const bugs: readonly Mutant[] = [
   ...progressMutants,
   ...outdatedViewMutants,
   ...loadSheddingMutants,
+  ...storedDataMutants,
+  ...engineMutants,
+  ...clerkKindMutants,
+  ...adapterMutants,
+  ...processMutants,
+  ...mixedReleaseMutants,
 ];
 
 export const mutants: readonly Mutant[] = bugs.map((mutant) => ({
