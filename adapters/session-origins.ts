@@ -8,8 +8,8 @@
 // - @fastify/session copies the loaded cookie's `toJSON()` into options that its session keeps under a symbol.
 // - Other programs pass plain data. It has an origin if it is loaded data, or holds an object from such data.
 //
-// A wrapper of the store may copy a session, or encrypt it. The origin is then lost, and only its cookie shows that it
-// is no record of a program's own.
+// A wrapper of the store may copy or encrypt a session, and give it any shape. So data without an origin may precede a
+// logout. It counts as new only on evidence: it is a library's own new session, or a note that holds no login.
 
 import type { StoredSession } from "./stored-session.js";
 
@@ -25,7 +25,7 @@ interface Trace {
 
 /** What the libraries add to the data of a `request.session`. */
 interface RequestSession extends StoredSession {
-  readonly req?: { readonly sessionStore?: ExpressStore };
+  readonly req?: { readonly session?: unknown; readonly sessionStore?: ExpressStore };
   isPersisted?(): boolean;
 }
 
@@ -34,6 +34,7 @@ interface ExpressStore {
 }
 
 const TRACE = Symbol("origin");
+type Traced = { readonly [TRACE]?: Trace | "unknown" };
 /** All stores share these, because a request may outlast a hot reload. */
 const traces = new WeakMap<object, Trace | "unknown">();
 
@@ -42,6 +43,14 @@ const isObject = (value: unknown): value is object => typeof value === "object" 
 /** Returns whether `session` is a library's `request.session`, rather than data that a program passes itself. */
 export function belongsToRequest(session: StoredSession): boolean {
   return isObject(session) && "save" in session && typeof session.save === "function";
+}
+
+/**
+ * Returns whether `text` is the JSON of the note that express-openid-connect saves at a back-channel logout. Each login
+ * destroys the note, and the next logout saves it under the same id.
+ */
+export function isLogoutNote(text: string): boolean {
+  return /^\{"cookie":\{"expires":\d+,"maxAge":\d+\}\}$/.test(text);
 }
 
 /** Both libraries give each cookie the field `originalMaxAge`. */
@@ -61,8 +70,9 @@ export class SessionOrigins {
       // A wrapper of `get` may have copied the data.
       const trace = traces.get(data) ?? traces.get(data.cookie) ?? "unknown";
       const session = inherited.call(this, request, data);
-      traces.set(session, trace).set(session.cookie, trace);
-      return session;
+      traces.set(session.cookie, trace);
+      // Unlike an entry in `traces`, a property also shows through a Proxy of the session. A copy does not take it.
+      return Object.defineProperty(session, TRACE, { value: trace, configurable: true });
     };
   }
 
@@ -93,28 +103,26 @@ export class SessionOrigins {
   originOf(id: string, session: StoredSession): Origin {
     const found = this.#tracesOf(session);
     if (found.length === 0) return this.#isNew(session) ? "new" : "unknown";
-    for (const trace of found) {
-      if (trace === "unknown") return trace;
-      if (trace.id === id) return trace.revision;
-    }
-    return "new";
+    // Data from another id may have been saved under this one too, before its logout.
+    return found.filter((trace) => trace !== "unknown").find((trace) => trace.id === id)?.revision ?? "unknown";
   }
 
   #tracesOf(session: StoredSession): (Trace | "unknown")[] {
     if (!isObject(session)) return [];
-    const own = traces.get(session);
+    const own = traces.get(session) ?? (session as Traced)[TRACE];
     if (own !== undefined) return [own];
     if (!belongsToRequest(session)) return Object.values(session).flatMap((part) => traces.get(part) ?? []);
 
     const hidden = Object.getOwnPropertySymbols(session).map((name): unknown => Reflect.get(session, name));
-    return hidden.filter(isObject).flatMap((options) => (options as { [TRACE]?: Trace })[TRACE] ?? []);
+    return hidden.filter(isObject).flatMap((options) => (options as Traced)[TRACE] ?? []);
   }
 
-  /** A library's session is new only on evidence, because the mistake would undo a logout. */
+  /** Returns whether a session without a trace is one that a library has just created. */
   #isNew(session: RequestSession): boolean {
-    if (!belongsToRequest(session)) return !hasSessionCookie(session);
+    if (!belongsToRequest(session)) return false;
     if (this.#createSession === undefined) return session.isPersisted?.() === false;
-    // If the request has another store, which wraps this one, a loaded session has not passed our `createSession`.
-    return session.req?.sessionStore?.createSession === this.#createSession;
+    // A wrapper may have built this object from a loaded session. And if the wrapper is the request's store, a loaded
+    // session has not passed our `createSession`.
+    return session.req?.session === session && session.req.sessionStore?.createSession === this.#createSession;
   }
 }

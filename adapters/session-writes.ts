@@ -107,6 +107,14 @@ export function sessionEnded(): Error {
   return Object.assign(new Error(message), { code: "ENOENT" });
 }
 
+/** The error for data of unknown origin, which may or may not precede the logout. */
+export function idEnded(): Error {
+  const message =
+    "a session with this id was destroyed within the last day, and this data may be from before that; " +
+    "if it is new, save it under a new random id, or in a test, delete the store's prefix";
+  return Object.assign(new Error(message), { code: "ENOENT" });
+}
+
 function readMarker(keys: PrefixedKeys, id: string): Promise<Entry | null> {
   return keys.use((clerk) => clerk.entry(markerOf(keys, id), keys.limits));
 }

@@ -17,6 +17,29 @@ const DAY_MS = 86_400_000;
 const SESSION = { cookie: {}, user: "ada" };
 /** The libraries pass their `request.session`, which has methods. */
 const OF_REQUEST = { ...SESSION, cart: 1, save() {} };
+/** Fastify's new session says that it is one. */
+const newSession = (data: object) => ({ ...data, save() {}, isPersisted: () => false });
+/** express-openid-connect saves this under the user's name at each back-channel logout. */
+const logoutNote = () => ({ cookie: { expires: Date.now() + DAY_MS, maxAge: DAY_MS } });
+
+/** What a wrapper of the store, or a program's own `set`, may make of a session. */
+const SHAPES: Record<string, (session: object) => unknown> = {
+  "a deep copy": (session) => structuredClone(session),
+  "a box": (session) => ({ box: JSON.stringify(session) }),
+  "a box beside an expiry": (session) => ({
+    cookie: { expires: new Date(Date.now() + DAY_MS) },
+    box: JSON.stringify(session),
+  }),
+  "a box beside the cookie of a note": (session) => ({ ...logoutNote(), box: JSON.stringify(session) }),
+  "a box in the cookie": (session) => ({ cookie: { ...logoutNote().cookie, box: JSON.stringify(session) } }),
+  "a box as the cookie": (session) => ({ cookie: JSON.stringify(session) }),
+  "a box that only toJSON shows": (session) => Object.assign(Object.create({ toJSON: () => session }), logoutNote()),
+  "a string": (session) => JSON.stringify(session),
+  "an array": (session) => [JSON.stringify(session)],
+  bytes: (session) => Buffer.from(JSON.stringify(session)),
+  "an expiry, with the data elsewhere": () => ({ cookie: { expires: new Date(Date.now() + DAY_MS), maxAge: DAY_MS } }),
+  "an empty object, with the data elsewhere": () => ({}),
+};
 
 function sessionsOf(clerk: Clerk, prefix = "s/") {
   const store = sessionStore({ Store: EventEmitter }, clerk, { prefix });
@@ -67,11 +90,67 @@ describe.each([
       await Promise.all([set("id", OF_REQUEST), reads]);
     }));
 
-  test.for(Object.keys(ENDINGS))("a program saves its own data under the same id after each %s", async (ending) => {
+  test.for(Object.keys(SHAPES))("%s is saved until its logout, and never after it", async (shape) => {
+    await using kv = await openStore();
+    const { get, set, destroy } = sessionsOf(wrap(kv));
+    const [first, second] = [SESSION, { ...SESSION, cart: 1 }].map(SHAPES[shape]);
+    for (const data of [first, second]) await set("id", data);
+    expect(await get("id")).toEqual(JSON.parse(JSON.stringify(second)));
+
+    await destroy("id");
+    const refusal = { code: "ENOENT", message: expect.stringContaining("save it under a new random id") };
+    await expect(set("id", second)).rejects.toMatchObject(refusal);
+    expect(await get("id")).toBeNull();
+
+    await set("id", newSession({ cookie: {}, user: "bob" }));
+    await expect(set("id", second)).rejects.toMatchObject(refusal);
+    expect(await get("id")).toEqual({ cookie: {}, user: "bob" });
+  });
+
+  test("a touch that bypasses a wrapper leaves its string intact", async () => {
+    await using kv = await openStore();
+    const { get, set, touch } = sessionsOf(wrap(kv));
+    await set("id", "sealed");
+    await touch("id", { ...OF_REQUEST, cookie: { path: "/" } });
+    expect(await get("id")).toBe("sealed");
+  });
+
+  test("a session that moves to another id cannot undo a logout there", async () => {
+    await using kv = await openStore();
+    const { get, set, destroy } = sessionsOf(wrap(kv));
+    await set("plain id", SESSION);
+    const loaded = await get("plain id");
+    await set("hashed id", loaded);
+    await destroy("hashed id");
+    await expect(set("hashed id", loaded)).rejects.toMatchObject({ code: "ENOENT" });
+    expect(await get("hashed id")).toBeNull();
+  });
+
+  test("the note of a back-channel logout is saved again after each login has deleted it", async () => {
+    await using kv = await openStore();
+    const { get, set, destroy } = sessionsOf(wrap(kv));
+    for (let round = 0; round < 3; round++) {
+      for (const note of [logoutNote(), logoutNote()]) await set("ada", note);
+      expect(await get("ada")).toMatchObject({ cookie: { maxAge: DAY_MS } });
+      await destroy("ada");
+    }
+  });
+
+  test("a test that deletes the prefix saves its own data under an ended id", async () => {
+    await using kv = await openStore();
+    const { get, set, destroy } = sessionsOf(wrap(kv));
+    await set("id", SESSION);
+    await destroy("id");
+    await kv.deleteRange("s/");
+    await set("id", SESSION);
+    expect(await get("id")).toEqual(SESSION);
+  });
+
+  test.for(Object.keys(ENDINGS))("a new session is saved under the same id after each %s", async (ending) => {
     await using kv = await openStore();
     const store = sessionsOf(wrap(kv));
     for (let round = 0; round < 3; round++) {
-      await store.set("id", SESSION);
+      await store.set("id", newSession(SESSION));
       expect([await store.get("id"), await store.length()]).toStrictEqual([SESSION, 1]);
       await store.set("id", { ...(await store.get("id")), round });
       expect(await store.get("id")).toEqual({ ...SESSION, round });
@@ -88,7 +167,7 @@ describe.each([
     const stale = [loaded, { ...loaded }, { cookie: {}, cart: loaded.cart }, (await all()).id];
     await destroy("id");
     for (const successor of [null, { cookie: {}, user: "bob" }]) {
-      if (successor !== null) await set("id", successor);
+      if (successor !== null) await set("id", newSession(successor));
       for (const data of stale) await expect(set("id", data)).rejects.toMatchObject({ code: "ENOENT" });
       await set("id", OF_REQUEST);
       expect(await get("id")).toEqual(successor);
@@ -103,7 +182,7 @@ describe.each([
     await set("id", { cookie: { expires: new Date(Date.now() + 30 * DAY_MS) } });
     const remembered = await get("id");
     await destroy("id");
-    await set("id", SESSION);
+    await set("id", newSession(SESSION));
     await touch("id", remembered);
     expect(await get("id")).toEqual(SESSION);
     expect((await kv.entry("s/id")).ttlMs).toBeLessThanOrEqual(DAY_MS);
@@ -115,7 +194,7 @@ describe.each([
       const [one, two] = [clerk, otherClerk].map((each) => sessionsOf(wrap(each)));
       // From the second round on, the id is a reused one.
       for (const saveAtMs of [0, 0, 10, 19, 20, 21, 30, 40, 200]) {
-        await one.set("id", SESSION);
+        await one.set("id", newSession(SESSION));
         const loaded = await two.get("id");
         const saving = runtime.clock.sleep(saveAtMs).then(() => two.set("id", loaded).catch(() => {}));
         await Promise.all([runtime.clock.sleep(20).then(() => one.destroy("id")), saving]);
@@ -161,9 +240,9 @@ test.for(["STORE_FULL", "DISK_FULL"])("a logout works if its marker is refused w
   expect(await keysOf(kv)).toEqual([]);
 });
 
-test("a save through a wrapper succeeds if the Clerk closes during its write", async () => {
+test("a new session's save through a wrapper succeeds if the Clerk closes during its write", async () => {
   const kv = await openStore();
-  const saving = sessionsOf({ ...kv }).set("id", SESSION);
+  const saving = sessionsOf({ ...kv }).set("id", newSession(SESSION));
   await kv.close();
   await expect(saving).resolves.toBeUndefined();
 });

@@ -1,6 +1,7 @@
 // Applications on the latest release and on the current code share their sessions, also if a device reuses its id.
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { promisify } from "node:util";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
@@ -70,4 +71,26 @@ describe.each([
       expect(await browser.call(apps.upgraded, "me")).toEqual({ user: "bob" });
     },
   );
+});
+
+test("a wrapper's data cannot undo a logout of the latest release, which itself still saves such data", async () => {
+  const dataDir = scratch();
+  const storeOn = async (build: Build) => {
+    const kv = await build.library.openStore({ dataDir, shared: true });
+    onTestFinished(() => kv.close());
+    const { get, set, destroy } = build.load("kvraft/express-session").sessionStore(load("express-session"), kv);
+    return { get: promisify(get), set: promisify(set), destroy: promisify(destroy) };
+  };
+  const old = await storeOn(latest);
+  const upgraded = await storeOn(current);
+  await old.set("id", { box: "ada" });
+  await upgraded.set("id", { box: "ada, with a cart" });
+  await old.destroy("id");
+  await expect(upgraded.set("id", { box: "ada" })).rejects.toMatchObject({ code: "ENOENT" });
+  expect(await old.get("id")).toBeNull();
+
+  await old.set("id", { box: "ada" });
+  expect(await upgraded.get("id")).toEqual({ box: "ada" });
+  await upgraded.destroy("id");
+  expect(await old.get("id")).toBeNull();
 });

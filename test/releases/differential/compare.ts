@@ -16,7 +16,15 @@ export interface Observed {
 type Announcement = (fact: Fact, value: string, program: Program) => boolean;
 
 /** The differences from the latest release that the changelog announces. */
-const ANNOUNCED: readonly Announcement[] = [];
+const ANNOUNCED: readonly Announcement[] = [
+  // Through a wrapped or closed Clerk, the save of plain data first looks for a logout.
+  ({ topic, calls: [call] }, value, { wrapper }) =>
+    ["trace", "traced results"].includes(topic) &&
+    (!["none", "promise"].includes(wrapper) || value.includes('"code":"CLOSED"')) &&
+    ["sessions.set of plain data", "sessions.set without options", "sessions.compareAndSet without options"].includes(
+      call.method,
+    ),
+];
 
 export async function observe(build: Build, program: Program, timingSeed?: number): Promise<Observed> {
   const { version } = readManifest(build.directory);

@@ -3,7 +3,7 @@
 import { EventEmitter, once } from "node:events";
 
 const SETTINGS = { secret: "32 characters or more, for the cookies", saveUninitialized: false };
-const DEVICE = "device-7";
+export const DEVICE = "device-7";
 
 /** The routes get the request's session, and wait at `gate` if they are slow. */
 function routesOf(gate) {

@@ -65,6 +65,8 @@ const UNSTORAGE: Methods = {
 const callSessions = ({ sessions }: Targets, name: string, ...args: unknown[]): Promise<unknown> =>
   promisify(sessions[name].bind(sessions))(...args);
 const sessionOf = (user: string) => ({ cookie: {}, user });
+/** Fastify's new session says that it is one. */
+const newSessionOf = (user: string) => ({ ...sessionOf(user), save() {}, isPersisted: () => false });
 const sessionFor = (user: string, hours: number) => ({
   cookie: { originalMaxAge: hours * HOUR_MS, expires: new Date(Date.now() + hours * HOUR_MS) },
   user,
@@ -92,7 +94,8 @@ async function endSessions(targets: Targets, name: string, ...args: unknown[]): 
 
 const SESSIONS: Methods = {
   "sessions.get": read((targets, { key }) => callSessions(targets, "get", key)),
-  "sessions.set": write((targets, { key, value }) => callSessions(targets, "set", key, sessionOf(value))),
+  "sessions.set": write((targets, { key, value }) => callSessions(targets, "set", key, newSessionOf(value))),
+  "sessions.set of plain data": solo((targets, { key, value }) => callSessions(targets, "set", key, sessionOf(value))),
   "sessions.set with a date": solo((targets, { key, value }) =>
     callSessions(targets, "set", key, sessionFor(value, 2)),
   ),
