@@ -3,6 +3,7 @@ import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
+import { RELEASE } from "../../server/config/release.js";
 import type * as Server from "../../server/index.js";
 import { Child } from "../../tools/launcher/index.js";
 import { ROOT } from "../harness/documents.js";
@@ -10,7 +11,7 @@ import { scratch } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
 import { useSample, writeSample } from "../stored/sample.js";
 import { expectView, readView } from "../stored/view.js";
-import { current, latest, type Build } from "./build.js";
+import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
 import { LIMIT, WAIT_MS } from "./cluster.js";
 import { Workload } from "./workload.js";
 
@@ -55,3 +56,18 @@ for (const { roles, owner, guest } of PAIRS) {
     await workload.finish();
   });
 }
+
+test("a guest that has no protocol in common with the owner is told which process to stop", async () => {
+  const dataDir = scratch();
+  const guest = current.damaged(OTHER_PROTOCOL);
+  const owner = await startSharer(latest, dataDir);
+  const error = await open(guest, { dataDir, shared: true }).catch((reason: unknown) => reason);
+  expect(error).toMatchObject({ code: "REFUSED", reason: "version" });
+  expect(String(error)).toContain(`process ${owner.pid} owns the store in `);
+  expect(String(error)).toContain(`cannot share it with this one, ${RELEASE}; stop that process`);
+
+  owner.signal("SIGTERM");
+  await owner.ended;
+  await using store = await open(guest, { dataDir, shared: true });
+  expect(await store.get("sharers")).toBe("1");
+});

@@ -4,6 +4,7 @@
 import { MAX_TIMEOUT_MS } from "../../../runtime/index.js";
 import { socketAddressesIn } from "../../../storage/index.js";
 import { connectTo, RefusedError } from "../../../transport/index.js";
+import { RELEASE } from "../../config/release.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../../config/settings.js";
 import { groupEnd } from "../../protocol/group-routes.js";
 import type { Announcement } from "./directory.js";
@@ -52,6 +53,15 @@ export async function joinOwner(
     if (reply?.isDeferred === true) return link;
   }
   await close();
-  if (error instanceof RefusedError && error.reason === "version") throw error;
+  if (error instanceof RefusedError && error.reason === "version") throw otherRelease(directory.path, owner);
   return undefined;
+}
+
+/** The handshake's own error has only protocol versions, and an earlier release words it. */
+function otherRelease(path: string, { pid }: Announcement): RefusedError {
+  return new RefusedError(
+    "version",
+    `process ${pid} owns the store in ${path}, and its release of kvraft cannot share it with this one, ${RELEASE}; ` +
+      "stop that process, and start all that share the store with the newer release",
+  );
 }
