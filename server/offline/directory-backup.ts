@@ -11,7 +11,6 @@
 import { readdir } from "node:fs/promises";
 import { basename } from "node:path";
 
-import { pagingOptionsOf } from "../../consensus/index.js";
 import {
   boolean,
   checkOptions,
@@ -21,30 +20,20 @@ import {
   realRuntime,
   errorBeforeStart,
   watchDeadline,
-  DirectoryLockedError,
 } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
-import {
-  CorruptLogError,
-  isLockedElsewhere,
-  joinPath,
-  openStored,
-  PagedBytes,
-  readStored,
-  withAdvice,
-} from "../../storage/index.js";
-import type { OpenedState, Row, StoredState } from "../../storage/index.js";
+import { joinPath, nodeDisk, withAdvice, type OpenedState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
-import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
+import { USERS_GROUP, type EngineName } from "../config/settings.js";
 import { engines } from "../node/group/engines.js";
-import { DIVERGED_FILE } from "../node/group/rebuilder.js";
 import { WrongDirectoryError } from "../node/identity/identity.js";
-import { decode, UNFINISHED, witnessIn, type Content } from "../node/identity/identity-file.js";
-import { writeBackup, type BackupEntry, type BackupHeader, type BackupPart, type GroupKind } from "../backup/format.js";
+import { decode, UNFINISHED, type Content } from "../node/identity/identity-file.js";
+import { writeBackup, type BackupHeader, type BackupPart, type GroupKind } from "../backup/format.js";
 import { salvageCommand } from "../node/identity/only-copy.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "../backup/options.js";
-import { bytesOf, partsOfGroup } from "../backup/parts.js";
+import { kindsOf, lastIndexOf, lossesOf, lostGroup, partsOfStored, readGroup, sizeOf } from "./stored-groups.js";
+import type { StoredGroup } from "./stored-groups.js";
 import { withoutPast } from "./without-past.js";
 import { USERS_IN_DOUBT } from "../backup/users-in-doubt.js";
 
@@ -88,9 +77,6 @@ const NODE_FORMATS: readonly unknown[] = [1, 2];
 /** A salvage uses this in place of a node.json that is missing or damaged. */
 const UNKNOWN_NODE: NodeFile = { format: 1, clusterId: "kvraft" };
 const NOTHING_TO_SALVAGE = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
-/** The bytes of a group that stay in memory after they have been checked. The rest is read again when it is written. */
-const MEMORY_BYTES = 1 << 20;
-const checkGroupNames = listOf(nonEmpty, "group names");
 
 /**
  * Streams a backup from a stopped node's directory, `DATA_DIR/node-ID`, and changes nothing there. **Acknowledged
@@ -126,11 +112,7 @@ function storedParts(dir: string, options: DirectoryBackupOptions): AsyncGenerat
   boolean(salvage, "salvage");
   if (onLoss !== undefined && typeof onLoss !== "function") throw mustBe("onLoss", "a function", onLoss);
 
-  const kinds = new Map<string, GroupKind>();
-  for (const name of checkGroupNames(options.groups ?? [DEFAULT_GROUP], "groups")) kinds.set(name, "kv");
-  for (const name of checkGroupNames(options.customGroups ?? [], "customGroups")) kinds.set(name, "custom");
-  kinds.set(USERS_GROUP, "system");
-
+  const kinds = kindsOf(options);
   const dirs = [nonEmpty(dir, "dir"), ...listOf(nonEmpty, "directories")(options.shardDirs ?? [], "shardDirs")];
   return partsOf(dirs, kinds, options, progressOf(options));
 }
@@ -161,12 +143,10 @@ async function* partsOf(
     for (const dir of dirs) {
       clusters.push(await readCluster(dir, kinds, checkCancelled, options.salvage === true, opened));
     }
-    const losses = clusters.flatMap(({ nodeLosses, groups }) => [...nodeLosses, ...groups.flatMap(lossOf)]);
+    const losses = clusters.flatMap(({ nodeLosses, groups }) => [...nodeLosses, ...lossesOf(groups)]);
     for (const loss of losses) options.onLoss?.(loss);
 
-    const totalBytes = clusters
-      .flatMap(({ groups }) => groups)
-      .reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
+    const totalBytes = sizeOf(clusters.flatMap(({ groups }) => groups));
     const createdAtMs = Date.now();
     for (const [i, cluster] of clusters.entries()) {
       // Each cluster has a header. Only the first one lists the losses, and says whether more clusters follow.
@@ -175,23 +155,11 @@ async function* partsOf(
       const hasMoreClusters = isFirst && clusters.length > 1;
       yield { type: "header", header: hasMoreClusters ? { ...header, isSharded: true } : header };
 
-      for (const { name, snapshot, entries, files } of cluster.groups) {
-        const index = snapshot?.index ?? 0;
-        // The first field of a snapshot's metadata is its term or ballot.
-        const term = (snapshot?.metadata[0] as number | undefined) ?? 0;
-        const group = { name, kind: kinds.get(name) as GroupKind, index, term };
-
-        let nextIndex = index + 1;
-        for await (const part of partsOfGroup({ ...group, snapshot: snapshot?.data ?? null, entries })) {
+      for (const group of cluster.groups) {
+        const onBytes = (bytes: number): void => progress(group.name, bytes, totalBytes);
+        for await (const part of partsOfStored(group, kinds.get(group.name) as GroupKind, onBytes)) {
           checkCancelled();
-          if (part.type === "snapshot") progress(name, part.bytes.length, totalBytes);
-          if (part.type !== "entries") {
-            yield part;
-          } else {
-            progress(name, bytesOf(part.entries), totalBytes);
-            yield { ...part, entries: await withData(part.entries, nextIndex, files) };
-            nextIndex += part.entries.length;
-          }
+          yield part;
         }
       }
     }
@@ -215,51 +183,14 @@ function headerOf(cluster: StoredCluster, createdAtMs: number, losses: readonly 
   };
 }
 
-/**
- * Returns consecutive entries, the first of which has index `first`, with their data. To save memory, storage may have
- * left an entry's data on disk, with a `PagedBytes` in its place. If so, the whole range is read again.
- */
-async function withData(
-  entries: readonly BackupEntry[],
-  first: number,
-  files?: OpenedState,
-): Promise<readonly BackupEntry[]> {
-  if (files === undefined || !entries.some(([, , data]) => data instanceof PagedBytes)) return entries;
-  return entriesOf({ entries: await files.read(first, first + entries.length - 1) });
-}
-
 interface StoredCluster {
   readonly clusterId: string;
   readonly clusterIdentity?: string | undefined;
   readonly engine: EngineName;
   readonly groups: StoredGroup[];
-  /**
-   * The losses of the node as a whole, as messages: a lost node.json, and replicas that had diverged from the other
-   * nodes. Only a salvage has any. Damaged logs are in each group's `damage` instead.
-   */
+  /** The loss of node.json, as a message. Only a salvage goes on without that file. */
   readonly nodeLosses: readonly string[];
 }
-
-interface StoredGroup {
-  readonly name: string;
-  readonly snapshot: StoredState["snapshot"];
-  readonly entries: BackupEntry[];
-  /** The open files, from which the snapshot and paged entries are read. A salvage holds everything in memory. */
-  readonly files?: OpenedState | undefined;
-  /** Set if the group was salvaged. */
-  readonly damage: CorruptLogError | undefined;
-}
-
-const lastIndexOf = ({ snapshot, entries }: StoredGroup): number => (snapshot?.index ?? 0) + entries.length;
-
-function lossOf(group: StoredGroup): string[] {
-  const { name, damage } = group;
-  if (damage === undefined) return [];
-  const what = `group "${name}" lacks all writes after entry ${lastIndexOf(group)}, if it had any`;
-  return [`${what}: ${damage.file} is damaged at byte ${damage.offset} (${damage.reason})${adviceFor(name)}`];
-}
-
-const adviceFor = (group: string): string => (group === USERS_GROUP ? `. ${USERS_IN_DOUBT}` : "");
 
 /** Reads all groups of one node. It adds the files that it leaves open to `opened`, for the caller to close. */
 async function readCluster(
@@ -275,54 +206,15 @@ async function readCluster(
   // If node.json is lost, the loop below corrects this when it meets a log of Paxos.
   let engine = (node.engine ?? "raft") as EngineName;
 
-  const groups: StoredGroup[] = [];
   const { present, lost } = await groupsIn(dir, node, kinds, isSalvage);
-  for (const name of lost) {
-    const damage = new CorruptLogError(joinPath(dir, name), 0, "all its files are missing");
-    groups.push({ name, snapshot: null, entries: [], damage });
-  }
-
-  const throwWithAdvice = (error: unknown): never => {
-    if (error instanceof DirectoryLockedError && !isLockedElsewhere(error)) throw stillRunning(error);
-    throw withAdvice(error, () => (isSalvage ? NOTHING_TO_SALVAGE : salvageAdvice(dir, kinds)));
-  };
-  const divergences: string[] = [];
+  const groups = lost.map((name) => lostGroup(dir, name));
+  const advice = isSalvage ? NOTHING_TO_SALVAGE : salvageAdvice(dir, kinds);
   for (const name of present) {
     checkCancelled();
-    if ((await list(joinPath(dir, name))).includes(DIVERGED_FILE)) {
-      const what = `group "${name}" in ${dir} had diverged from the other nodes, so its state may be wrong`;
-      if (!isSalvage) throw new WrongDirectoryError(`${what}; use another node, or add --salvage to save it anyway`);
-      divergences.push(what + adviceFor(name));
-    }
-
-    let damage: CorruptLogError | undefined;
-    const onDamage = (error: CorruptLogError): void => void (damage = error);
-    const path = joinPath(dir, name);
-    // What node.json records about the newest log file, by which storage notices if that file is missing.
-    const witness = witnessIn(node, name);
-    const upgrade = upgraderOf(engine, node);
-
-    let files: OpenedState | undefined;
-    let state: StoredState;
-    if (isSalvage) {
-      // Read everything before the first damage into memory.
-      state = await readStored(path, upgrade, witness, onDamage).catch(throwWithAdvice);
-    } else {
-      // Keep the files open, and leave large data on disk until it is written.
-      const paging = pagingOptionsOf(MEMORY_BYTES, /* streamsSnapshot */ true);
-      files = await openStored(path, upgrade, witness, paging).catch(throwWithAdvice);
-      opened.push(files);
-      state = files.state;
-    }
-
-    if (nodeFile === null && isOfPaxos(state)) engine = "paxos";
-    groups.push({
-      name,
-      snapshot: state.snapshot,
-      entries: entriesOf(damage === undefined ? state : withoutStale(state)),
-      files,
-      damage,
-    });
+    const group = await readGroup(name, { dir, disk: nodeDisk, node, engine, isSalvage, advice });
+    if (group.files !== undefined) opened.push(group.files);
+    if (nodeFile === null && group.isOfPaxos) engine = "paxos";
+    groups.push(group);
   }
 
   // An empty backup must not look like a success.
@@ -334,57 +226,19 @@ async function readCluster(
 
   const consequence = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
   const nodeFileLoss = `${joinPath(dir, NODE_FILE)} is missing or damaged: ${consequence}. ${USERS_IN_DOUBT}`;
-  const nodeFileLosses = nodeFile === null ? [nodeFileLoss] : [];
   return {
     clusterId: node.clusterId,
     clusterIdentity: node.clusterIdentity,
     engine,
     groups,
-    nodeLosses: [...nodeFileLosses, ...divergences],
+    nodeLosses: nodeFile === null ? [nodeFileLoss] : [],
   };
-}
-
-/** The usual error advises sharing the store, which does not help a reader of its files. */
-function stillRunning(error: DirectoryLockedError): DirectoryLockedError {
-  const remedy = 'stop the node, or all programs that have the store open, or take a backup with "kvraft backup FILE"';
-  const message = `the data directory ${error.directory} is in use by process ${error.pid}; ${remedy}`;
-  return Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
-}
-
-/** Returns the function that converts a group's stored state from an older format. */
-function upgraderOf(engine: EngineName, { nodes }: NodeFile): (old: StoredState) => StoredState {
-  return (old) => engines[engine].upgrade(old, nodes ?? []);
-}
-
-/** Tells the engine from the stored hard state (`hardState`), which has three fields only in Paxos. */
-function isOfPaxos({ hardState }: StoredState): boolean {
-  return hardState?.length === 3;
 }
 
 function salvageAdvice(directory: string, kinds: ReadonlyMap<string, GroupKind>): string {
   const namesOf = (kind: GroupKind): string[] => [...kinds.keys()].filter((name) => kinds.get(name) === kind);
   const command = salvageCommand({ directory, groups: namesOf("kv"), customGroups: namesOf("custom") });
   return `Use another node, or add --salvage to a backup, which saves what is intact: run "${command}"`;
-}
-
-/**
- * Truncates a salvaged log at an entry of an earlier term or ballot than its snapshot. Such an entry is stale, and the
- * record that truncated it may be the one that was lost.
- */
-function withoutStale(state: StoredState): StoredState {
-  const term = Number(state.snapshot?.metadata[0] ?? 0);
-  const stale = state.entries.findIndex((row) => Number(row?.[0]) < term);
-  return stale < 0 ? state : { ...state, entries: state.entries.slice(0, stale) };
-}
-
-/**
- * Returns the log up to its first hole. Only Paxos has holes, and an entry after a hole may depend on the missing
- * entry.
- */
-function entriesOf({ entries: rows }: Pick<StoredState, "entries">): BackupEntry[] {
-  const hole = rows.findIndex((row) => row === undefined);
-  // Paxos stores the ballot of the vote before the entry's three fields.
-  return (hole < 0 ? rows : rows.slice(0, hole)).map((row) => (row as Row).slice(-3) as unknown as BackupEntry);
 }
 
 async function list(dir: string): Promise<string[]> {

@@ -1,14 +1,14 @@
-// Reads the snapshot and the log of a stopped server without changing its directory, for `kvraft backup --from-dir`.
+// Reads the snapshot and the log of a stopped server without changing its directory, for a backup.
 // `readStored` loads everything into memory, and can salvage a damaged log. `openStored` leaves large data on disk.
 
-import { KvraftError } from "../../runtime/index.js";
+import { KvraftError, type Disk } from "../../runtime/index.js";
 import { skippingBadSectors } from "./bad-sectors.js";
 import { checkUnlocked } from "../directory/directory-lock.js";
 import { CorruptLogError, DiskFailedError, MissingLogError } from "../errors.js";
 import type { Witnessed } from "../durable-storage.js";
 import { Directory } from "../files.js";
 import { checksum } from "../format.js";
-import { nodeDisk } from "../node-disk.js";
+import { isRealDisk, nodeDisk } from "../node-disk.js";
 import { salvage } from "./salvage.js";
 import { survey, type Survey } from "./survey.js";
 import { EMPTY, type PagingOptions, type Row, type StoredState } from "../types.js";
@@ -39,14 +39,15 @@ export async function openStored(
   upgrade: (old: StoredState) => StoredState,
   witness: Witnessed,
   paging: PagingOptions,
+  disk: Disk,
 ): Promise<OpenedState> {
-  const directory = new Directory(dir, nodeDisk);
+  const directory = new Directory(dir, disk);
   let found: Survey | undefined;
   try {
-    await checkUnlocked(dir);
+    await checkStopped(dir, disk);
     found = await survey(directory, checksum, paging);
     // The server may have started meanwhile.
-    await checkUnlocked(dir);
+    await checkStopped(dir, disk);
     const problem = problemOf(directory, found, witness);
     if (problem !== null) throw problem;
     const { close, log } = found;
@@ -57,6 +58,11 @@ export async function openStored(
     await found?.close();
     throw error instanceof KvraftError ? error : new DiskFailedError(dir, error);
   }
+}
+
+/** Only a real disk shows a lock without taking it. @throws DirectoryLockedError */
+async function checkStopped(dir: string, disk: Disk): Promise<void> {
+  if (isRealDisk(disk)) await checkUnlocked(dir);
 }
 
 async function stateOf(
@@ -80,18 +86,19 @@ export async function readStored(
   upgrade: (old: StoredState) => StoredState,
   witness: Witnessed = NO_WITNESS,
   onDamage?: (error: CorruptLogError) => void,
+  disk: Disk = nodeDisk,
 ): Promise<StoredState> {
   let firstBadSector: CorruptLogError | undefined;
   const onUnreadable = (file: string, offset: number): void => {
     firstBadSector ??= new CorruptLogError(file, offset, "the disk cannot read that sector");
   };
-  const directory = new Directory(dir, onDamage === undefined ? nodeDisk : skippingBadSectors(nodeDisk, onUnreadable));
+  const directory = new Directory(dir, onDamage === undefined ? disk : skippingBadSectors(disk, onUnreadable));
   try {
-    await checkUnlocked(dir);
+    await checkStopped(dir, disk);
     const found = await survey(directory, checksum);
     await found.close();
     // The server may have started meanwhile.
-    await checkUnlocked(dir);
+    await checkStopped(dir, disk);
 
     const problem = problemToReport(directory, found, witness);
     if (problem instanceof CorruptLogError && onDamage !== undefined) {

@@ -17,7 +17,7 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "backup-past-a-hole",
     bug: "Paxos entries behind a hole are taken",
-    edits: [["server/offline/directory-backup.ts", "rows.slice(0, hole)", "rows.filter(Boolean)"]],
+    edits: [["server/offline/stored-groups.ts", "rows.slice(0, hole)", "rows.filter(Boolean)"]],
     scripts: ["test/tools/cli/backup/commands.test.ts"],
   },
   {
