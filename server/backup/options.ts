@@ -33,6 +33,7 @@ export interface BackupOptions extends CommonBackupOptions {
 }
 
 export const COMMON_OPTIONS: readonly string[] = [...CALL_OPTIONS, "onProgress"];
+export const ONLINE_OPTIONS: readonly string[] = [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group", "onLoss"];
 
 /** Returns a function that adds up the bytes of each part and calls `onProgress`. @throws InvalidArgumentError */
 export function progressOf({ onProgress }: CommonBackupOptions): (group: string, more: number, total: number) => void {

@@ -2,6 +2,7 @@
 // closes the node when it is closed. With `shared: true`, several processes use one directory, which
 // server/embedded/shared/ implements.
 
+import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import {
@@ -26,7 +27,6 @@ import { resolveLimits } from "../../transport/index.js";
 import { checkStorePath } from "../config/store-path.js";
 import { refuseOverlookedData } from "../node/identity/misplaced.js";
 import type { NodeOptions } from "../node/options.js";
-import type { BackupOptions } from "../backup/options.js";
 import { defaultTimeoutOf, type DefaultTimeout } from "../client/default-timeout.js";
 import { resolveNode } from "../config/config.js";
 import { ConfigError, withConfigErrors } from "../config/error.js";
@@ -39,6 +39,7 @@ import { untilClosed } from "../client/ends.js";
 import { openShared } from "./shared/handle.js";
 import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "../node/start.js";
+import { storeBackup, type StoreBackupOptions, type StoreDirectory } from "./store-backup.js";
 import { memberError, stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
 /**
@@ -91,8 +92,12 @@ export interface StoreOptions
 
 /** A store in this process: a Clerk that owns its node. */
 export interface Store extends Clerk {
-  /** Streams a backup while the store is in use, as `KvClient.backup` does. */
-  backup(options?: BackupOptions): AsyncIterable<Uint8Array>;
+  /**
+   * Streams a backup while the store is in use, as `KvClient.backup` does. If a node has served the directory before,
+   * the backup also has its users.
+   * @throws from the stream: ConfigError (CONFIG) if that node had another group, which the options do not name
+   */
+  backup(options?: StoreBackupOptions): AsyncIterable<Uint8Array>;
 }
 
 type GivenOptions = NonNullable<Parameters<typeof openStore>[0]>;
@@ -156,7 +161,15 @@ export async function openStore(
   // Under fake timers, another interceptor delays each call until the store has caught up with the test's time.
   const fakeTime = runtime.clock[Internal.fake];
   if (fakeTime !== undefined) core.intercept(fakeTimeGate(fakeTime));
-  return Object.assign(clerk, { backup: node.backup.bind(node) });
+  const directory = dataDir === undefined ? null : directoryOf(node);
+  const backup: Store["backup"] = (given) => storeBackup((...args) => node.backups.backup(...args), directory, given);
+  return Object.assign(clerk, { backup });
+}
+
+function directoryOf({ files }: KvNode): StoreDirectory {
+  // A symbolic link in `dataDir` may lead elsewhere by the time of a backup.
+  const path = dirname(files.realDirectoryOf(DEFAULT_GROUP));
+  return { path, disk: files.plainDisk, identity: async () => files.identity.content };
 }
 
 function defaultRuntimeOf(dataDir: string | undefined): Runtime {

@@ -1,4 +1,5 @@
 // Processes of the latest release and of the current code share one directory.
+import { createReadStream } from "node:fs";
 import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
@@ -7,7 +8,7 @@ import { RELEASE } from "../../server/config/release.js";
 import type * as Server from "../../server/index.js";
 import { Child } from "../../tools/launcher/index.js";
 import { ROOT } from "../harness/documents.js";
-import { scratch } from "../harness/process/nodes.js";
+import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
 import { useSample, writeSample } from "../stored/sample.js";
 import { expectView, readView } from "../stored/view.js";
@@ -70,4 +71,33 @@ test("a guest that has no protocol in common with the owner is told which proces
   await owner.ended;
   await using store = await open(guest, { dataDir, shared: true });
   expect(await store.get("sharers")).toBe("1");
+});
+
+test("beside an owner of the latest release, a backup has a former node's users and groups, and that release restores them", async () => {
+  const settings = { secret: "the secret of the nodes", myid: 1, groups: ["kv", "orders"] };
+  const { dataDir, addresses: nodes } = await TestNodes.prepare(1);
+  const { connect, startNode } = latest.library;
+  let secret: string;
+  {
+    await using _node = await startNode({ ...settings, nodes, dataDir });
+    await using operator = connect({ nodes, secret: settings.secret, group: "orders" });
+    await operator.clerk.put("app/1", "paid", LIMIT);
+    secret = (await operator.users.set("web", { read: ["app/"] }, LIMIT))!;
+  }
+
+  await startSharer(latest, dataDir);
+  const file = join(scratch(), "kv.backup");
+  const backUp = (...flags: string[]) =>
+    current.run("backup", file, "--data-dir", dataDir, "--timeout", "60s", ...flags);
+  expect(await backUp()).toMatchObject({ exit: 2, stderr: expect.stringContaining("--omit-groups") });
+  expect(await backUp("--groups", "orders")).toMatchObject({ exit: 0, stderr: "" });
+
+  const restored = { nodes, dataDir: scratch() };
+  expect(await latest.library.restore(createReadStream(file), restored)).toMatchObject({ users: ["default", "web"] });
+  await expect(startNode({ ...restored, myid: 1 })).rejects.toMatchObject({ code: "CONFIG", field: "secret" });
+  await using node = await startNode({ ...settings, ...restored });
+  expect(await node.clerk.get("sharers", LIMIT)).toBe("1");
+  await using web = connect({ nodes, secret, group: "orders" });
+  expect(await web.clerk.get("app/1", LIMIT)).toBe("paid");
+  await expect(web.clerk.get("payroll/ada", LIMIT)).rejects.toMatchObject({ code: "NOT_PERMITTED" });
 });

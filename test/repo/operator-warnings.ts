@@ -82,7 +82,6 @@ export const OF_NODES_AND_COMMANDS: Record<string, Record<string, string>> = {
     etcdHoldsOnly: "The operator has asked for that format.",
     "outside, loss": RESCUE,
     MAY_LACK_WRITES: RESCUE,
-    LACKS_USERS: "The backup has all keys, and --from-dir is no way for a store that is in use.",
   },
   "tools/cli/backup/restore.ts": { replayWarning: OLD_DATA },
   "tools/cli/cluster/copy.ts": {

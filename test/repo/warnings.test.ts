@@ -62,6 +62,9 @@ const OF_THE_LIBRARY: Reasons = {
   "server/admin/backup/download.ts": {
     "${LAST_COPY}": "This is a rescue: the node's memory holds the last copy.",
   },
+  "server/admin/backup/online.ts": {
+    "warn(loss)": "The caller has asked for a salvage, and the backup records each loss.",
+  },
   "server/client/split-warning.ts": {
     "runtime.warn?.(message)": "It passes the next warning on.",
     "This client uses the side of": "A client that has a side keeps it, so that a copy never captures it.",

@@ -8,7 +8,7 @@ import { describe, expect, test } from "vitest";
 import { decode, encode } from "../../server/node/identity/identity-file.js";
 import { connect, openStore, restore } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
-import { scratch, TestNodes } from "../harness/process/nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 
@@ -102,16 +102,6 @@ describe("a node that is restored with restricted users opens no port without cr
     }
     expect(await runWith({ dropCredentials: ["secret"] })).toBe(1);
     expect(await runWith({})).toBe(2);
-  });
-
-  test("and a backup with --data-dir says that it lacks those users", async () => {
-    for (const [{ dataDir }, warns] of [
-      [await restored(closeDefault), true],
-      [await restored(async () => {}), false],
-    ]) {
-      const { code, err } = await kvraft(["backup", join(scratch(), "kv.backup"), "--data-dir", dataDir]);
-      expect([code, err.includes("use --from-dir")]).toEqual([0, warns]);
-    }
   });
 
   test.each([{ secret }, { tls }])("and either kind suffices (%#)", async (settings) => {

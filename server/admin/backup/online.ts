@@ -27,8 +27,8 @@ import { DEFAULT_GROUP } from "../../config/settings.js";
 import { Download, type ClusterRoute } from "./download.js";
 import { BackupError } from "../../backup/errors.js";
 import { noSuchStore } from "../../backup/etcd-format.js";
-import { writeBackup, type BackupPart } from "../../backup/format.js";
-import { COMMON_OPTIONS, FORMATS, progressOf, type BackupOptions } from "../../backup/options.js";
+import { writeBackup, type BackupHeader, type BackupPart } from "../../backup/format.js";
+import { FORMATS, ONLINE_OPTIONS, progressOf, type BackupOptions } from "../../backup/options.js";
 import { IDLE_MS, type Plan, type PlannedGroup } from "../../backup/protocol.js";
 import { inGroup, PausedStore, type Closable } from "./sharded.js";
 
@@ -49,21 +49,38 @@ export interface ShardRoutes {
   openCluster(group: ShardGroup): Closable & { readonly route: BackupRoute };
 }
 
+/** The groups that lie in an embedded store's directory, but do not run; see ../../embedded/store-backup.ts. */
+export interface DormantGroups extends Closable {
+  readonly names: readonly string[];
+  /** The sum of the bytes that `parts` reports. */
+  readonly bytes: number;
+  /** Describes what a salvage has lost. */
+  readonly losses: readonly string[];
+  parts(onBytes: (group: string, bytes: number) => void): AsyncIterable<BackupPart>;
+}
+
+/** Opens the dormant groups as they are at this time of day. Resolves to null if there are none. */
+export type OpenDormant = (nowMs: number) => Promise<DormantGroups | null>;
+
 const checkTimeout = number(1, Infinity);
 
 /**
  * Returns a backup of all groups, or of one in etcd's format. Nothing is sent before the first read of the stream.
  * @throws InvalidArgumentError at once. All other errors come from the stream.
  */
-export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): AsyncIterable<Uint8Array> {
-  checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group", "onLoss"]);
+export function onlineBackup(
+  route: BackupRoute,
+  options: BackupOptions = {},
+  openDormant?: OpenDormant,
+): AsyncIterable<Uint8Array> {
+  checkOptions("backup", options, ONLINE_OPTIONS);
   const { format = "kvraft", group = route.shards?.group ?? DEFAULT_GROUP } = options;
   const isForEtcd = oneOf(FORMATS)(format, "format") === "etcd";
   if (!isForEtcd && options.group !== undefined) {
     throw new InvalidArgumentError('group needs the format "etcd"; any other backup covers all groups', "group");
   }
   const backup = new OnlineBackup(route, options);
-  const bytes = isForEtcd ? backup.etcdFile(nonEmpty(group, "group")) : writeBackup(backup.parts());
+  const bytes = isForEtcd ? backup.etcdFile(nonEmpty(group, "group")) : writeBackup(backup.parts(openDormant));
   return interruptible(bytes, () => backup.cancel(new AbortError("the reader has left the backup", false, undefined)));
 }
 
@@ -72,6 +89,8 @@ class OnlineBackup {
   readonly #home: BackupRoute;
   readonly #options: CallOptions;
   readonly #download: Download;
+  readonly #warn: (warning: string) => void;
+  readonly #onBytes: (group: string, bytes: number) => void;
   #createdAtMs = 0;
   /** The estimated size of the backup, for reports of its progress. */
   #totalBytes = 0;
@@ -82,15 +101,13 @@ class OnlineBackup {
     const progress = progressOf(options);
     this.#home = home;
     this.#options = options;
-    this.#download = new Download(home, {
-      requestTimeoutMs,
-      warnOfLoss: typeof onLoss === "function" ? onLoss : emitWarning,
-      onPiece: (group, bytes) => progress(group, bytes, this.#totalBytes),
-    });
+    this.#warn = typeof onLoss === "function" ? onLoss : emitWarning;
+    this.#onBytes = (group, bytes) => progress(group, bytes, this.#totalBytes);
+    this.#download = new Download(home, { requestTimeoutMs, warnOfLoss: this.#warn, onPiece: this.#onBytes });
   }
 
   /** Yields the parts of a backup in kvraft's format. */
-  parts(): AsyncGenerator<BackupPart> {
+  parts(openDormant: OpenDormant | undefined): AsyncGenerator<BackupPart> {
     return this.#run((plan) => {
       this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
       const mapGroups = plan.groups.filter(({ role }) => role?.hasMap);
@@ -98,6 +115,7 @@ class OnlineBackup {
       if (mapGroup !== undefined) return this.#cancelIfStalled(this.#streamShardedStore(plan, mapGroup));
 
       checkRestorableAlone(plan);
+      if (openDormant !== undefined) return this.#streamStore(plan, openDormant);
       return this.#streamCluster(plan, /* paused */ null);
     });
   }
@@ -144,18 +162,31 @@ class OnlineBackup {
 
   /** Yields a cluster's header and its groups. `paused` is null unless the backup is of a sharded store. */
   async *#streamCluster(plan: Plan, paused: PausedStore | null, isSharded = false): AsyncGenerator<BackupPart> {
-    const { clusterId, clusterIdentity, engine, groups } = plan;
+    yield { type: "header", header: { ...this.#headerOf(plan), ...(isSharded && { isSharded }) } };
+    for (const group of plan.groups) yield* this.#streamGroup(group, paused);
+  }
+
+  /** Yields an embedded store's running group, and then the dormant groups of its directory. */
+  async *#streamStore(plan: Plan, openDormant: OpenDormant): AsyncGenerator<BackupPart> {
+    const dormant = await openDormant(this.#createdAtMs);
+    if (dormant === null) return yield* this.#streamCluster(plan, /* paused */ null);
+    const { names, bytes, losses } = this.#download.closeLater(dormant);
+    this.#totalBytes += bytes;
+    for (const loss of losses) this.#warn(loss);
+
+    const header = this.#headerOf(plan);
+    const groups = [...header.groups, ...names];
+    yield { type: "header", header: { ...header, groups, ...(losses.length > 0 && { losses }) } };
+    for (const group of plan.groups) yield* this.#streamGroup(group, /* paused */ null);
+    for await (const part of dormant.parts(this.#onBytes)) {
+      this.#download.throwIfStopped();
+      yield part;
+    }
+  }
+
+  #headerOf({ clusterId, clusterIdentity, engine, groups }: Plan): BackupHeader {
     const about = { createdAtMs: this.#createdAtMs, source: "online", release: RELEASE, clusterId, engine } as const;
-    yield {
-      type: "header",
-      header: {
-        ...about,
-        ...(clusterIdentity && { clusterIdentity }),
-        groups: groups.map(({ name }) => name),
-        ...(isSharded && { isSharded }),
-      },
-    };
-    for (const group of groups) yield* this.#streamGroup(group, paused);
+    return { ...about, ...(clusterIdentity && { clusterIdentity }), groups: groups.map(({ name }) => name) };
   }
 
   async *#streamGroup(planned: PlannedGroup, paused: PausedStore | null): AsyncGenerator<BackupPart> {

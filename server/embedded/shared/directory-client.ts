@@ -24,9 +24,8 @@ export interface DirectoryOptions {
   readonly warn: (message: string) => void;
 }
 
-export interface DirectoryClient extends AsyncDisposable {
+export interface DirectoryClient extends AsyncDisposable, Pick<SharedHandle, "backup" | "backupOfOwner"> {
   readonly clerk: Clerk;
-  readonly backup: SharedHandle["backup"];
   ownerStatus(options: CallOptions): Promise<OwnerStatus>;
   /** Says which process does not answer. */
   describeOutage(): string;
@@ -37,7 +36,7 @@ export async function openDirectory({ dataDir, mayCreate, warn }: DirectoryOptio
   await checkIsStore(dataDir, mayCreate);
   const runtime = realRuntime();
   const options = { dataDir, node: storeNodeOptions({ dataDir }, runtime), limits: {}, isCommand: true, warn };
-  const { clerk, backup, node } = await openShared(options).catch((error: unknown) => {
+  const { clerk, backup, backupOfOwner, node } = await openShared(options).catch((error: unknown) => {
     if (error instanceof DirectoryLockedError && !isLockedElsewhere(error)) {
       error.message =
         `process ${error.pid} has opened ${dataDir} and does not share it; ` +
@@ -50,6 +49,7 @@ export async function openDirectory({ dataDir, mayCreate, warn }: DirectoryOptio
   return {
     clerk,
     backup,
+    backupOfOwner,
     ownerStatus: (limits) =>
       withDeadline(runtime.clock, "status", limits, poll(runtime.clock, { intervalMs: RETRY_MS }, askOwner)),
     describeOutage: () => {

@@ -24,10 +24,11 @@ import {
 import { realRuntime, TimeoutError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import { resolveLimits } from "../../../transport/index.js";
 import { onlineBackup } from "../../admin/backup/online.js";
-import type { BackupOptions } from "../../backup/options.js";
 import { RELEASE } from "../../config/release.js";
 import { WrongDirectoryError } from "../../node/identity/identity.js";
+import type { StoredContent } from "../../node/identity/identity-file.js";
 import { untilClosed } from "../../client/ends.js";
+import { storeBackup, type BeginBackup, type StoreBackupOptions, type StoreDirectory } from "../store-backup.js";
 import { stopAfterClosing } from "../store-node.js";
 import { MAX_DIRECT_GETS } from "./direct-reads.js";
 import { SharedDirectory } from "./directory.js";
@@ -53,7 +54,9 @@ export interface SharedHandle {
   readonly clerk: Clerk;
   /** The services of the owner's node. */
   readonly node: ClientEnd;
-  readonly backup: (options?: BackupOptions) => AsyncIterable<Uint8Array>;
+  readonly backup: (options?: StoreBackupOptions) => AsyncIterable<Uint8Array>;
+  /** Like `backup`, but of the running group alone. */
+  readonly backupOfOwner: BeginBackup;
 }
 
 /**
@@ -104,9 +107,18 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   await participant.lifecycleRef.during(untilOpen(participant));
 
   const failure = openingErrorOf(participant);
-  if (failure === undefined) return handleOf(participant, handle, leave, warn);
+  if (failure === undefined) return handleOf(participant, handle, leave, warn, filesOf(participant.sharing, stored));
   await leave({});
   throw failure;
+}
+
+/** `atOpening` is the content of node.json when the handle was opened. It stands in if the file is gone since. */
+function filesOf({ directory }: Sharing, atOpening: StoredContent | null): StoreDirectory {
+  const identity = async (): Promise<StoredContent | null> => {
+    const stored = await directory.identity().catch(() => null);
+    return stored?.incarnation === directory.incarnation ? stored : atOpening;
+  };
+  return { path: directory.path, disk: directory.disk, identity };
 }
 
 /** Returns the error with which opening another handle fails, if any. */
@@ -186,6 +198,7 @@ function handleOf(
   handle: AttachedHandle,
   leave: (limits: CallOptions) => Promise<void>,
   warn: Warn,
+  files: StoreDirectory,
 ): SharedHandle {
   const { runtime } = participant.sharing;
   const refOfCalls = runtime[Internal.processRef] as ProcessRef;
@@ -234,15 +247,12 @@ function handleOf(
   });
 
   const node = untilClosed(participant.endOf("node"), state);
-  return { clerk: core.clerk, node, backup: backupThrough(node, runtime, state) };
+  const backupOfOwner = backupThrough(node, runtime, state);
+  return { clerk: core.clerk, node, backup: (given) => storeBackup(backupOfOwner, files, given), backupOfOwner };
 }
 
-/** Returns a handle's `backup`, which treats the owner's node as a cluster of one. */
-function backupThrough(
-  node: ClientEnd,
-  runtime: Runtime,
-  state: { readonly isClosed: boolean },
-): SharedHandle["backup"] {
+/** Returns a function that begins a backup, and treats the owner's node as a cluster of one. */
+function backupThrough(node: ClientEnd, runtime: Runtime, state: { readonly isClosed: boolean }): BeginBackup {
   const route = {
     // The timers of this runtime keep the process alive while the backup waits.
     runtime: { ...runtime, clock: realRuntime().clock },
@@ -250,5 +260,5 @@ function backupThrough(
     call: <R>(_id: number, method: string, args: unknown) => node.call<R>(method, args),
     fatalError: () => (state.isClosed ? new StoppedError("the store was closed before the backup completed") : null),
   };
-  return (options) => onlineBackup(route, options);
+  return (options, openDormant) => onlineBackup(route, options, openDormant);
 }

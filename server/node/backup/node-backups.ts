@@ -6,7 +6,7 @@ import { NODE_GROUP } from "../../config/settings.js";
 import { localEnd } from "../../client/ends.js";
 import type { Peers } from "../peers/peers.js";
 import { downloadGroup } from "../../admin/backup/download.js";
-import { onlineBackup, type BackupRoute } from "../../admin/backup/online.js";
+import { onlineBackup, type BackupRoute, type OpenDormant } from "../../admin/backup/online.js";
 import type { BackupOptions } from "../../backup/options.js";
 import { BackupSender, type SenderOptions } from "./sender.js";
 
@@ -41,11 +41,12 @@ export class NodeBackups extends BackupSender {
     this.#local = localEnd(server);
   }
 
-  backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
+  backup(options?: BackupOptions, openDormant?: OpenDormant): AsyncIterable<Uint8Array> {
     const { config, peers } = this.#options;
     return onlineBackup(
       this.#routeTo(() => [config.myid, ...(peers()?.ids ?? [])]),
       options,
+      openDormant,
     );
   }
 

@@ -191,6 +191,11 @@ export class NodeFiles {
     return (await finding.catch(() => [])).length > 0;
   }
 
+  /** The disk as the node was given it, for a reader of files that are not the running groups'. */
+  get plainDisk(): Disk {
+    return this.#options.disk;
+  }
+
   realDirectoryOf(group: string): string {
     const { dataDir, myid } = this.#options.config;
     return this.watch.realPath(groupDirectory(dataDir, myid, group));

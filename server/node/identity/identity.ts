@@ -337,6 +337,11 @@ export class Identity {
     return this.#content.credentials ?? [];
   }
 
+  /** @internal What node.json holds, also if the file has been deleted since. */
+  get content(): Content {
+    return this.#content;
+  }
+
   /** @internal Whether the node was restored with restricted users, and has not opened its ports since. */
   get awaitsCredentials(): boolean {
     return this.#content.hasRestrictedUsers === true && this.#content.credentials === undefined;

@@ -213,6 +213,8 @@ test("kvraft backup writes a private file or a pipe, and kvraft inspect describe
     [[dir], "not a regular file", {}],
     [[join(dir, "none", "file")], "cannot be created", {}],
     [[file, "--groups", "kv"], "need --from-dir", {}],
+    [[file, "--salvage"], "needs --from-dir", {}],
+    [[file, "--omit-groups", "orders"], "needs --data-dir", {}],
     [[file, "--from-dir", dir], "not both", {}],
   ] as const) {
     const refused = await kvraft(["backup", ...args, ...flags], {}, options);
