@@ -5,6 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
+import { installPackage } from "../../tools/launcher/index.js";
 import { BuiltTree } from "./built-tree.js";
 import { compileTree, examine, type Report, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
@@ -126,6 +127,8 @@ async function run(): Promise<boolean> {
   const scratch = mkdtempSync(join(tmpdir(), "kvraft-mutants-"));
   console.error(`looking for ${chosen.length} mutants${part === undefined ? "" : ` (--part ${part})`} ...`);
   try {
+    // Some tests start a process beside the one that has the bug, such as the owner of a shared store.
+    installPackage(root);
     const tools: Tools = {
       root,
       compiled: compileTree(root, scratch),
