@@ -1,11 +1,17 @@
-// Every test runs at both depths. The depth only sets its number of seeds, rounds, keys or seconds.
+// Every test runs at every depth:
+//
+// - "shallow" runs one or two variants of each test (variants.ts).
+// - "full" runs all variants.
+// - "deep" runs all variants, with more seeds, rounds, keys or seconds.
 
 import { wholeNumber } from "./whole-number.js";
 
 const { TEST_DEPTH = "shallow", TEST_SEED = "1" } = process.env;
-if (TEST_DEPTH !== "shallow" && TEST_DEPTH !== "deep") {
-  throw new Error(`TEST_DEPTH must be "shallow" or "deep", not "${TEST_DEPTH}"`);
+if (TEST_DEPTH !== "shallow" && TEST_DEPTH !== "full" && TEST_DEPTH !== "deep") {
+  throw new Error(`TEST_DEPTH must be "shallow", "full" or "deep", not "${TEST_DEPTH}"`);
 }
+
+export const DEPTH = TEST_DEPTH;
 
 /** The seed of every simulated or randomized test, or the first of its seeds. A test must pass with any value. */
 export const SEED = wholeNumber("TEST_SEED", TEST_SEED, 0);
@@ -22,11 +28,11 @@ export function storedSeed(seed: number): number {
 }
 
 /** Returns the size for the depth that TEST_DEPTH chooses. */
-export function byDepth<T>(shallow: T, deep: T): T {
-  return TEST_DEPTH === "deep" ? deep : shallow;
+export function byDepth<T>(usual: T, deep: T): T {
+  return DEPTH === "deep" ? deep : usual;
 }
 
-/** Returns the number of cases to run, given their number in a deep run. A shallow run has a twentieth. */
+/** Returns the number of cases to run, given their number in a deep run. The other depths have a twentieth. */
 export function cases(deep: number): number {
   return byDepth(Math.ceil(deep / 20), deep);
 }

@@ -11,6 +11,7 @@ import {
 import { areSameBytes } from "./byte-equality.js";
 import { byDepth } from "./depth.js";
 import { withinRunLimit } from "./run-limit.js";
+import { dropUnpicked } from "./variants.js";
 
 declare module "vitest" {
   interface ProvidedContext {
@@ -38,15 +39,18 @@ export default class Runner extends TestRunner {
   }
 
   /**
-   * vitest reports the tests that a tag deselects as skipped. This removes them, so that CI can fail on every skipped
-   * test.
+   * Removes the variants that the seed has not picked, and the tests that a tag deselects. vitest would report them as
+   * skipped, and CI fails on every skipped test.
    */
   onBeforeCollect(): void {
-    if (this.#isWrapped || !this.config.tagsFilter?.includes("!slow")) return;
+    if (this.#isWrapped) return;
     this.#isWrapped = true;
     const report = this.onCollected;
     this.onCollected = (files) => {
-      for (const file of files) removeSlowTests(file);
+      for (const file of files) {
+        if (this.config.tagsFilter?.includes("!slow")) removeSlowTests(file);
+        dropUnpicked(file);
+      }
       return report(files);
     };
   }
