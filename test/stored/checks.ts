@@ -1,9 +1,10 @@
 // Checks that the current code gives the answers that a fixture has stored.
 
-import { expect } from "vitest";
+import { expect, type TestOptions } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import type { Store } from "../../server/index.js";
+import { testVariants, variantsOf } from "../harness/runner/variants.js";
 import { FIXTURES, readFixture, type Answers, type Fixture, type Image, type Kind } from "./fixture.js";
 import { ETCD_RANGE, submitAll } from "./raw-commands.js";
 import { HOUR } from "./sample.js";
@@ -14,9 +15,22 @@ export function fixturesOf(...kinds: readonly Kind[]): Fixture[] {
   return FIXTURES.filter(({ kind }) => kinds.includes(kind));
 }
 
-/** Runs `check` on each image in turn, and names the image in its error. */
+/** Declares a test for each kind among the fixtures. Its variants are the releases. */
+export function testEachKind(
+  fixtures: readonly Fixture[],
+  title: string,
+  check: (fixture: Fixture) => Promise<void>,
+  optionsOf: (ofKind: readonly Fixture[]) => TestOptions = () => ({}),
+): void {
+  for (const kind of new Set(fixtures.map((fixture) => fixture.kind))) {
+    const ofKind = fixtures.filter((fixture) => fixture.kind === kind);
+    testVariants(ofKind)(title, optionsOf(ofKind), check);
+  }
+}
+
+/** Runs `check` on each image that this run takes, and names the image in its error. */
 export async function forEachImage(fixture: Fixture, check: (image: Image) => Promise<unknown>): Promise<void> {
-  for (const image of readFixture(fixture)) {
+  for (const image of variantsOf(readFixture(fixture), ({ name }) => name)) {
     await check(image).catch((error: Error) => {
       throw Object.assign(error, { message: `in the image "${image.name}": ${error.message}` });
     });

@@ -1,10 +1,10 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 
 import { SeededRandom } from "../../runtime/index.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";
-import { expectAnswers, forEachImage } from "./checks.js";
+import { expectAnswers, forEachImage, testEachKind } from "./checks.js";
 import { FIXTURES, type Image } from "./fixture.js";
 import { StoredWorld, type StoredMachine } from "./simulated.js";
 
@@ -53,7 +53,8 @@ function crashAt(image: Image, operation: number): Promise<void> {
   });
 }
 
-test.each(FIXTURES.filter(({ kind }) => kind !== "damaged-text"))(
+testEachKind(
+  FIXTURES.filter(({ kind }) => kind !== "damaged-text"),
   "$name opens whole after a crash at a disk operation of its upgrade",
   (fixture) => {
     const random = new SeededRandom(SEED * FIXTURES.length + FIXTURES.indexOf(fixture));

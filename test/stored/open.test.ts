@@ -2,7 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 
-import { clerkOf, expectAnswers, fixturesOf, forEachImage } from "./checks.js";
+import { pinned } from "../harness/runner/variants.js";
+import { clerkOf, expectAnswers, fixturesOf, forEachImage, testEachKind } from "./checks.js";
 import { FIXTURES, readFixture, type Answers } from "./fixture.js";
 import { useSample } from "./sample.js";
 import { DATA_DIR, StoredWorld } from "./simulated.js";
@@ -68,42 +69,66 @@ async function expectWhole(world: StoredWorld): Promise<void> {
   await expectOnEveryNode(world, used);
 }
 
-test.each(FIXTURES.filter(({ kind }) => kind !== "damaged-text"))(
-  "$name opens whole, before and after its use and a power loss",
+const INTACT = FIXTURES.filter(({ kind }) => kind !== "damaged-text");
+
+// Every run opens every fixture, so this is no matrix.
+test.each(INTACT)("$name opens, and gives its answers", (fixture) =>
+  forEachImage(fixture, (image) =>
+    StoredWorld.run(image, async (world) => {
+      await world.start();
+      await world.untilUpgraded();
+      await expectOnEveryNode(world);
+    }),
+  ),
+);
+
+testEachKind(
+  INTACT,
+  "$name stays whole through its use and a power loss",
   (fixture) => forEachImage(fixture, (image) => StoredWorld.run(image, expectWhole)),
+  // The oldest and the newest data together reach nearly all the code that the releases between them do.
+  (ofKind) => pinned(ofKind[0].name, ofKind.at(-1).name),
 );
 
 const CLUSTERS = fixturesOf("cluster-raft", "cluster-paxos", "held", "members", "callbacks");
 
-test.each(CLUSTERS)("$name rises and opens whole while a node is dead", (fixture) =>
-  forEachImage(fixture, async (image) => {
-    // The first node has a snapshot, and the last one has the whole log.
-    for (const dead of [0, 2]) {
-      await StoredWorld.run(image, async (world) => {
-        const living = world.machines.toSpliced(dead, 1);
-        await world.start(living);
-        await world.until(() => living.every(({ isUpgraded }) => isUpgraded));
-        await expectAnswers(world);
-        await world.start();
-        await world.untilUpgraded();
-        await expectAnswers(world);
-      });
-    }
-  }),
+testEachKind(
+  CLUSTERS,
+  "$name rises and opens whole while a node is dead",
+  (fixture) =>
+    forEachImage(fixture, async (image) => {
+      // The first node has a snapshot, and the last one has the whole log.
+      for (const dead of [0, 2]) {
+        await StoredWorld.run(image, async (world) => {
+          const living = world.machines.toSpliced(dead, 1);
+          await world.start(living);
+          await world.until(() => living.every(({ isUpgraded }) => isUpgraded));
+          await expectAnswers(world);
+          await world.start();
+          await world.untilUpgraded();
+          await expectAnswers(world);
+        });
+      }
+    }),
+  // The oldest data has the furthest to rise.
+  ([oldest]) => (oldest.kind === "cluster-raft" ? pinned(oldest.name) : {}),
 );
 
-test.each(fixturesOf("cluster-raft", "cluster-paxos", "held"))("$name fills a node that has lost its disk", (fixture) =>
-  forEachImage(fixture, (image) =>
-    StoredWorld.run(image, async (world) => {
-      const wiped = world.machines[2]!;
-      wiped.disk.lose(DATA_DIR);
-      wiped.options = { replaceLostData: true };
-      await world.start();
-      await world.untilUpgraded();
-      await world.until(() => wiped.node.status().isAdmitted);
-      await expectOnEveryNode(world);
-    }),
-  ),
+testEachKind(
+  fixturesOf("cluster-raft", "cluster-paxos", "held"),
+  "$name fills a node that has lost its disk",
+  (fixture) =>
+    forEachImage(fixture, (image) =>
+      StoredWorld.run(image, async (world) => {
+        const wiped = world.machines[2]!;
+        wiped.disk.lose(DATA_DIR);
+        wiped.options = { replaceLostData: true };
+        await world.start();
+        await world.untilUpgraded();
+        await world.until(() => wiped.node.status().isAdmitted);
+        await expectOnEveryNode(world);
+      }),
+    ),
 );
 
 describe("the check fails", () => {

@@ -2,14 +2,14 @@
 
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 
 import { KV_SERVICE, OpKind } from "../../kvraft/internal.js";
 import { BatchAt, batchesIn, EntryKind, OpenEntryAt, type RequestArgs } from "../../service/entries.js";
 import { Status, type Reply } from "../../service/messages.js";
 import { readStored } from "../../storage/index.js";
 import { scratch } from "../harness/process/nodes.js";
-import { expectAnswers, fixturesOf } from "./checks.js";
+import { expectAnswers, fixturesOf, testEachKind } from "./checks.js";
 import { readFixture, writeFiles, type Image } from "./fixture.js";
 import { entriesIn } from "./raw-commands.js";
 import { StoredWorld } from "./simulated.js";
@@ -36,7 +36,8 @@ async function lastRequests({ clusters }: Image): Promise<RequestArgs<unknown>[]
 // No client of today's protocol has a session in data of format 1.
 const WITH_SESSIONS = fixturesOf("cluster-raft", "cluster-paxos").filter(({ release }) => release.dataFormat > 1);
 
-test.each(WITH_SESSIONS)(
+testEachKind(
+  WITH_SESSIONS,
   "a request that $name has applied is answered again, and not applied twice",
   async (fixture) => {
     const image = readFixture(fixture).find(({ name }) => name === "stopped")!;
