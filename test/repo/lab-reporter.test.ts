@@ -15,11 +15,14 @@ import { scratch } from "../harness/process/nodes.js";
 
 const AS_TERMINAL = ["--import", "data:text/javascript,process.stdout.isTTY=true"];
 
-/** Returns the output of `vitest run`. Its environment is a student's, because vitest picks a reporter by variables. */
+const { PATH, NODE_COMPILE_CACHE, NODE_OPTIONS = "" } = process.env;
+/** vitest picks a reporter by variables, so it gets a student's, apart from CI's compile cache and startup snapshot. */
+const ENVIRONMENT = { PATH, NODE_COMPILE_CACHE, NODE_OPTIONS };
+
+/** Returns the output of `vitest run`. */
 function outputOf(nodeFlags: readonly string[], ...args: string[]): string {
   const command = [...nodeFlags, join(ROOT, "node_modules/vitest/vitest.mjs"), "run", "--maxWorkers", "1", ...args];
-  const env = { PATH: process.env["PATH"] };
-  const { stdout, stderr } = spawnSync(process.execPath, command, { cwd: ROOT, encoding: "utf8", env });
+  const { stdout, stderr } = spawnSync(process.execPath, command, { cwd: ROOT, encoding: "utf8", env: ENVIRONMENT });
   return stripVTControlCharacters(stdout + stderr);
 }
 
@@ -119,14 +122,14 @@ function failingLab(body: string): string[] {
 
 /** Runs a command line as a shell does, with both streams in the order in which a terminal gets them. */
 function shellOutputOf(command: string, flags: readonly string[], environment: object = {}): string {
-  const env = { PATH: process.env["PATH"], ...environment };
+  const env = { ...ENVIRONMENT, ...environment };
   const script = `${command} --maxWorkers 1 "$@" 2>&1`;
   const { stdout } = spawnSync("sh", ["-c", script, "sh", ...flags], { cwd: ROOT, encoding: "utf8", env });
   return stripVTControlCharacters(stdout);
 }
 
 test.each([
-  ["a terminal", { NODE_OPTIONS: AS_TERMINAL.join(" ") }],
+  ["a terminal", { NODE_OPTIONS: [NODE_OPTIONS, ...AS_TERMINAL].join(" ") }],
   ["a pipe", {}],
 ])("in %s, a failed lab ends on its first broken rule and on a command that replays it", (_, environment) => {
   const flags = failingLab('throw new LabError("two votes " + "and more\\n".repeat(500), "oneVote");');
