@@ -54,15 +54,22 @@ imports_in() { # PROJECT
     'import { openStore } from "kvraft/server"; await (await openStore()).close();'
 }
 
-# Has two steps for each line, whose project is named like npm-git.
-install_by_each_line() { # KIND
-  local lines line project
-  lines=$(install_lines "$1") || { verdict "the install lines for $1" 1 0; return; }
-  while read -r line; do
-    project=${line%% *}-$1
-    step "$project: the manual's install line" installs_by "$project" "$line"
-    step "$project: the package works" imports_in "$project"
-  done <<<"$lines"
+managers_of() { install_lines "$1" | cut -d ' ' -f 1; }
+
+# Has two steps for the line of a package manager, whose project is named like npm-git.
+install_with() { # MANAGER KIND
+  step "$1-$2: the manual's install line" installs_by "$1-$2" "$(install_lines "$2" | grep "^$1 ")"
+  step "$1-$2: the package works" imports_in "$1-$2"
+}
+
+takeovers_on() { # RUNTIME
+  local name="takeovers of a shared store"
+  case $1 in
+    newest) step "$name on Node" with_tools in_project npm-tarball node takeovers.mjs "$(by_depth 30 1000)" "$TEST_SEED" ;;
+    oldest) step "$name on the oldest Node" in_project npm-tarball timeout 600 node takeovers.mjs 8 "$TEST_SEED" ;;
+    bun) step "$name on Bun" with_tools in_project bun-tarball timeout 600 bun takeovers.mjs 8 "$TEST_SEED" ;;
+    deno) step "$name on Deno" with_tools in_project npm-tarball timeout 600 deno run -A takeovers.mjs 8 "$TEST_SEED" ;;
+  esac
 }
 
 # `pnpm import` takes the versions of package-lock.json.

@@ -1,4 +1,4 @@
-# Installs the package as its users do, for the stages "package", "apps", "deploy" and "newest" of .ci/run.
+# Installs the package as its users do, for the stages "package", "libraries", "apps" and "deploy" of .ci/run.
 
 # Node 20 parses these certificates at every start, which triples its start time. Only installs need them.
 in_folder() { # NAME COMMAND...

@@ -37,8 +37,21 @@ timeout() { # SECONDS PROGRAM ARGUMENT...
 # Runs Jest or vitest with one timeout for the whole run, because their timeout for each test counts waits for a core.
 with_one_timeout() { timeout 300 "$@" --testTimeout 3600000; }
 
-by_depth() { # SHALLOW DEEP
+by_depth() { # USUAL DEEP
   if [ "$TEST_DEPTH" = deep ]; then echo "$2"; else echo "$1"; fi
+}
+
+# Prints the variants that this run takes of a matrix. A shallow run picks them as the tests do, on the newest Node.
+variants_of() { # NAME VARIANT...
+  if [ "$TEST_DEPTH" = shallow ]; then on_newest node "$steps_folder/variants.mjs" "$@"; else printf '%s\n' "${@:2}"; fi
+}
+
+# Calls a function with each variant that this run takes. The variants are words in one argument.
+for_variants() { # NAME VARIANTS FUNCTION ARGUMENT...
+  local picked variant
+  # shellcheck disable=SC2086 -- the words of a list
+  picked=$(variants_of "$1" $2) && [ -n "$picked" ] || { verdict "the variants of: $1" 1 0; return; }
+  for variant in $picked; do "$3" "$variant" "${@:4}"; done
 }
 
 # Runs the functions stage_NAME, and records the time of each. The subshell keeps other stages' CPU time out of that.

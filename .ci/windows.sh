@@ -34,6 +34,11 @@ in_wine() ( # PROGRAM ARGUMENT...
 # npm's shims do not work under Wine.
 wine_vitest() { in_wine node node_modules/vitest/vitest.mjs run "$@"; }
 
+# Each of these tests also runs on Linux, on two Nodes. So Wine is a further variant, which a part of the files takes.
+quick_under_wine() { # SHARD
+  count_tests "Wine: test:quick, part $1" wine_vitest --tagsFilter quick --tagsFilter '!slow' --shard "$1"
+}
+
 wine_lab() { in_wine node kvraft.cjs lab 2A examples/minimal/raft.ts; }
 
 # A replay's last line has the hash of all its events.
@@ -45,9 +50,10 @@ same_run_under_wine() { # FLAG...
 
 stage_windows() {
   need_build
+  need_newest
   step "Wine, and Node for Windows" install_wine
   step "Wine: the build" in_wine node scripts/build.mjs --package
-  count_tests "Wine: test:quick" wine_vitest --tagsFilter quick --tagsFilter '!slow'
+  for_variants "Wine: test:quick" "1/4 2/4 3/4 4/4" quick_under_wine
   step "Wine: ten seeds of sweep --nodes" in_wine node kvraft.cjs sweep --nodes --from "$TEST_SEED" --seeds 10 --workers 1
   step "Wine: nodes run as on Linux" same_run_under_wine --nodes
   step "Wine: a fleet runs as on Linux" same_run_under_wine --fleet

@@ -62,6 +62,14 @@ describe("each kind of step can fail", () => {
     expect(count(`${stages}; run_stages c a`)).toBe("1/1");
   });
 
+  test("each variant of a matrix, or the pick itself", () => {
+    const matrix = (variants: string) => `one() { step name "$1"; }; for_variants name "${variants}" one`;
+    expect(count(`TEST_DEPTH=full; ${matrix("true false true")}`)).toBe("2/1");
+    expect(count(`TEST_DEPTH=full; ${matrix("")}`)).toBe("0/1");
+    expect(count(`TEST_DEPTH=shallow; on_newest() { echo true; }; ${matrix("true false")}`)).toBe("1/0");
+    expect(count(`TEST_DEPTH=shallow; on_newest() { echo true; false; }; ${matrix("true false")}`)).toBe("0/1");
+  });
+
   test("a step in the background, or one that ends its shell", () => {
     expect(count("beside step name false; await_beside")).toBe("0/1");
     expect(count("beside exit 0; await_beside")).toBe("0/1");
