@@ -2,9 +2,10 @@
 // A caller with one call in flight waits for syncs and round trips, and for no timer. Messages and syncs are so fast
 // here that the shortest timer, of a millisecond, would outlast any call.
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
+import { describeVariants } from "../harness/runner/variants.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { compare, put, range, txn } from "../harness/sim/etcd-requests.js";
 import { callOf } from "../harness/sim/etcd-story.js";
@@ -139,7 +140,7 @@ const expectedOf = ({ write, read }, transaction) => ({
   "watch event": write,
 });
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test.each([
     ["leader", ON_LEADER],
     ["follower", ELSEWHERE],

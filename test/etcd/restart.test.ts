@@ -1,10 +1,11 @@
 // @module-tag slow
 // For how long a whole node holds gRPC clients after its start. test/etcd/wire/holding.test.ts shows how it holds them.
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { silentLogger } from "../../transport/index.js";
+import { describeVariants, pinned } from "../harness/runner/variants.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { kvOf, withNodes } from "../harness/sim/node-story.js";
@@ -34,7 +35,7 @@ async function start(cluster, id, settings = {}) {
   return { ...port, startMs: clock.now() - begun };
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const settings = { engine, electionTimeout: ELECTION_TIMEOUT_MS };
 
   /** Runs `tell` after a follower has crashed, and has missed 200 writes. */
@@ -105,32 +106,36 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect(kvOf(cluster, follower).appliedIndex).toBeGreaterThanOrEqual(commitIndex);
     }));
 
-  test("a node has not caught up while it has the leader's snapshot, but not the entries after it", () =>
-    withNodes(
-      async (cluster) => {
-        const { clock } = cluster.runtime;
-        await cluster.startAll();
-        const { clerk } = cluster.connect();
-        await clerk.put("k", "first");
-        const leader = (await cluster.leader()).id;
-        const follower = (leader % 3) + 1;
-        cluster.crash(follower);
+  test(
+    "a node has not caught up while it has the leader's snapshot, but not the entries after it",
+    pinned("raft"),
+    () =>
+      withNodes(
+        async (cluster) => {
+          const { clock } = cluster.runtime;
+          await cluster.startAll();
+          const { clerk } = cluster.connect();
+          await clerk.put("k", "first");
+          const leader = (await cluster.leader()).id;
+          const follower = (leader % 3) + 1;
+          cluster.crash(follower);
 
-        // The leader retains 8 MiB of its compacted log. The follower misses more, so it needs the snapshot.
-        for (let i = 0; i < 40; i++) await clerk.put("k", "v".repeat(500_000));
-        for (let i = 0; i < 50; i++) await clerk.put("k", "after the snapshot");
-        const { commitIndex } = kvOf(cluster, leader);
-        await clock.sleep(1000);
+          // The leader retains 8 MiB of its compacted log. The follower misses more, so it needs the snapshot.
+          for (let i = 0; i < 40; i++) await clerk.put("k", "v".repeat(500_000));
+          for (let i = 0; i < 50; i++) await clerk.put("k", "after the snapshot");
+          const { commitIndex } = kvOf(cluster, leader);
+          await clock.sleep(1000);
 
-        const { heldMs, reasons } = await start(cluster, follower);
-        const { kv } = cluster.node(follower).groupOf("kv");
-        while (!kv.replica.isCaughtUp && !kv.raft.lag().isCurrent) await clock.sleep(0.1);
-        expect(kv.lastApplied).toBeGreaterThanOrEqual(commitIndex);
-        await heldMs;
-        expect(reasons).toEqual(["this node has caught up"]);
-      },
-      { settings: { ...settings, maxRaftState: 10_000_000, maxHistoryBytes: 0 } },
-    ));
+          const { heldMs, reasons } = await start(cluster, follower);
+          const { kv } = cluster.node(follower).groupOf("kv");
+          while (!kv.replica.isCaughtUp && !kv.raft.lag().isCurrent) await clock.sleep(0.1);
+          expect(kv.lastApplied).toBeGreaterThanOrEqual(commitIndex);
+          await heldMs;
+          expect(reasons).toEqual(["this node has caught up"]);
+        },
+        { settings: { ...settings, maxRaftState: 10_000_000, maxHistoryBytes: 0 } },
+      ),
+  );
 
   test("a node that cannot catch up holds for 2 s", () =>
     withFollowerDown(async ({ cluster, follower }) => {

@@ -1,17 +1,18 @@
 // @module-tag slow
 // The etcd port of whole nodes with the default settings, beside slow disks and stalls.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { simulate } from "../../sim/index.js";
 import { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SEED } from "../harness/runner/depth.js";
+import { describeVariants } from "../harness/runner/variants.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { put as putRequest, range, txn } from "../harness/sim/etcd-requests.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const withPorts = (tell) =>
     simulate({ seed: SEED, limitMs: 600_000 }, async (runtime) => {
       const { clock } = runtime;

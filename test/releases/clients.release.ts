@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
 import { countKeys, type KvClient } from "../../server/index.js";
 import { scratch } from "../harness/process/nodes.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { until } from "../harness/waiting.js";
 import { useSample, writeSample } from "../stored/sample.js";
 import { expectView, readView } from "../stored/view.js";
@@ -82,11 +83,11 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await cluster.awaitStatus(clientBuild);
 }
 
-test.each(ENGINE_NAMES)("a client of the latest release works with current nodes (%s)", (engine) =>
+testVariants(ENGINE_NAMES)("a client of the latest release works with current nodes (%s)", (engine) =>
   checkClient(latest, current, engine),
 );
 
-test.each(ENGINE_NAMES)("the current client works with nodes of the latest release (%s)", (engine) =>
+testVariants(ENGINE_NAMES)("the current client works with nodes of the latest release (%s)", (engine) =>
   checkClient(current, latest, engine),
 );
 

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { CALLS } from "../../kvraft/client/call-table.js";
 import { getOrMake } from "../../runtime/index.js";
 import { FIXED_SEED, SEED, seedsOf } from "../harness/runner/depth.js";
+import { pinned, testVariants } from "../harness/runner/variants.js";
 import { current, latest, type Build } from "./build.js";
 import { differencesOf, observe, type Observed } from "./differential/compare.js";
 import { METHODS, namesOf } from "./differential/methods/index.js";
@@ -50,9 +51,14 @@ beforeAll(() => {
 afterAll(() => observations.clear());
 
 describe("generated programs behave as on the latest release", () => {
-  test.for(SUITES)("$name", async (suite) => {
-    expect((await compare(suite)).join("\n")).toBe("");
-  });
+  const needed = new Set([...Object.values(MUTANTS), LATE_WATCH].map(({ suite }) => suite));
+  for (const generator of new Set(SUITES.map((suite) => suite.generator))) {
+    const hosts = SUITES.filter((suite) => suite.generator === generator);
+    const pins = hosts.filter((suite) => needed.has(suite)).map(({ name }) => name);
+    testVariants(hosts)("$name", pinned(...pins), async (suite) => {
+      expect((await compare(suite)).join("\n")).toBe("");
+    });
+  }
 });
 
 describe("the generated programs", () => {

@@ -3,13 +3,14 @@
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type Query, type WriteOp } from "../../kvraft/internal.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { byDepth, SEED } from "../harness/runner/depth.js";
+import { pinned, testVariants } from "../harness/runner/variants.js";
 import { stamped } from "../harness/stamped-store.js";
 import { RandomCommands } from "../stored/random-commands.js";
 import { latest, LATEST } from "./build.js";
@@ -44,12 +45,15 @@ const randomOf = (seed: number): SeededRandom => new SeededRandom(SEED - 1 + see
 
 const VERSIONS = Array.from({ length: LATEST.clusterVersion }, (_, i) => i + 1);
 const WITH_DIGESTS = VERSIONS.filter((version) => version >= 3);
+/** Every cluster runs at this version. The others only replay old logs. */
+const IN_FORCE = pinned(`cluster version ${LATEST.clusterVersion} `);
 
 const withSeeds = (versions: readonly number[], ...seeds: number[]) =>
   versions.flatMap((version) => seeds.map((seed) => [version, seed] as const));
 
-test.each([...withSeeds([1], 4, 6), ...withSeeds(VERSIONS, 2, 3)])(
+testVariants([...withSeeds([1], 4, 6), ...withSeeds(VERSIONS, 2, 3)])(
   "both stores stay equal at cluster version %i (seed %i)",
+  IN_FORCE,
   async (rules, seed) => {
     const random = randomOf(seed);
     const stores = [releasedStore(), new KvStore()] as const;
@@ -83,8 +87,9 @@ test.each([...withSeeds([1], 4, 6), ...withSeeds(VERSIONS, 2, 3)])(
   },
 );
 
-test.each(withSeeds(VERSIONS, 1, 2))(
+testVariants(withSeeds(VERSIONS, 1, 2))(
   "keys of all planes have the same order and size at cluster version %i (seed %i)",
+  IN_FORCE,
   async (rules, seed) => {
     const random = randomOf(seed);
     const stores = [releasedStore(), new KvStore()] as const;
@@ -108,8 +113,9 @@ test.each(withSeeds(VERSIONS, 1, 2))(
   },
 );
 
-test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
+testVariants(withSeeds(WITH_DIGESTS, 1, 2, 3))(
   "both stores agree on TTLs, digests and a full heap at cluster version %i (seed %i)",
+  IN_FORCE,
   async (rules, seed) => {
     const random = randomOf(seed);
     const stores = [releasedStore(), new KvStore()] as const;
@@ -134,8 +140,9 @@ test.each(withSeeds(WITH_DIGESTS, 1, 2, 3))(
   },
 );
 
-test.each(withSeeds(VERSIONS, 1))(
+testVariants(withSeeds(VERSIONS, 1))(
   "both stores agree on every kind of command, key and value at cluster version %i (seed %i)",
+  IN_FORCE,
   async (rules, seed) => {
     const random = randomOf(seed);
     const commands = new RandomCommands(random);

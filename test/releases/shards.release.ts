@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { useSample, writeSample } from "../stored/sample.js";
 import { expectView, readView } from "../stored/view.js";
 import { current, latest, type Build } from "./build.js";
@@ -8,7 +9,7 @@ import { awaitClusterVersion, codeOf, LIMIT, makeLeader, takeSnapshots } from ".
 import { moveFolder, ShardedStore } from "./sharded-store.js";
 import { Workload } from "./workload.js";
 
-test.each(ENGINE_NAMES)("an upgraded sharded store serves the clients of both builds (%s)", async (engine) => {
+testVariants(ENGINE_NAMES)("an upgraded sharded store serves the clients of both builds (%s)", async (engine) => {
   const store = await ShardedStore.create(engine);
   const old = await store.init(latest);
   const inSnapshot = await writeSample(old.clerk, "snapshot/", latest.library);

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
 import { byDepth } from "../harness/runner/depth.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { until } from "../harness/waiting.js";
 import { useSample, writeSample } from "../stored/sample.js";
 import { expectView, readView } from "../stored/view.js";
@@ -55,7 +56,7 @@ async function startUnderLoad(engine: EngineName, hasSecret: boolean, size = 3) 
 
 const { version } = readManifest(current.directory);
 
-test.each([
+testVariants([
   { engine: "raft", hasSecret: true },
   { engine: "paxos", hasSecret: false },
 ] as const)(
@@ -76,7 +77,7 @@ test.each([
   },
 );
 
-test.each([
+testVariants([
   { engine: "raft", hasSecret: false },
   { engine: "paxos", hasSecret: true },
 ] as const)("a rollback is a rolling restart ($engine, users: $hasSecret)", async ({ engine, hasSecret }) => {

@@ -10,6 +10,7 @@ import { Client } from "../../service/index.js";
 import { EtcdClient, PROTOCOLS, type RequestOf } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { Authority } from "../transport/certificates.js";
 import {
   CANCELED,
@@ -64,7 +65,7 @@ test("a failed etcd login does not reveal which users exist, and no log holds a 
 });
 
 describe("an open etcd stream delivers nothing after its permission has ended", () => {
-  test.each(VARIANTS)("%s, %s", async (protocol, engine) => {
+  testVariants(VARIANTS)("%s, %s", async (protocol, engine) => {
     const { owner, root, web } = await scene(protocol, { engine });
     const { leader } = await root.call("campaign", { name: "news/boss", value: "1" });
     const { id } = await web.call("leaseGrant", { ttl: 60 });
@@ -183,7 +184,7 @@ describe("permissions hold for every call of etcd's API", () => {
     await expect(web.call("compact", { revision: header.revision })).rejects.toThrow("has been compacted");
   });
 
-  test.each(VARIANTS)("%s, %s", async (protocol, engine) => {
+  testVariants(VARIANTS)("%s, %s", async (protocol, engine) => {
     const { root, web, keys, lines } = await scene(protocol, { engine });
     for (const key of ["a", "a/1", "a0", "news/1"]) await root.call("put", { key, value: "x" });
     const { leader } = await root.call("campaign", { name: "b", value: "root" });

@@ -13,6 +13,7 @@ import { GROUP_SERVICE, groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
 import { socketsOf } from "../../sim/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { withNodes } from "../harness/sim/node-story.js";
@@ -172,7 +173,7 @@ describe("an etcd call waits while its node confirms the users, and a stream sta
 });
 
 describe("without a majority, a node serves no data that is newer than the rights that it last confirmed", () => {
-  test.each(ENGINE_NAMES)("the survivor answers on both ports, until it restarts, %s", (engine) =>
+  testVariants(ENGINE_NAMES)("the survivor answers on both ports, until it restarts, %s", (engine) =>
     withNodes(
       async (cluster) => {
         const { secret, tokens, start, logIn, call, valueAt, sleep } = await scene(cluster);

@@ -6,6 +6,7 @@ import { coreOf, QueryKind } from "../../kvraft/internal.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import type { GroupWatcher } from "../../server/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { withNodes } from "../harness/sim/node-story.js";
 
 const DENIED = { code: "NOT_PERMITTED" };
@@ -54,7 +55,7 @@ describe("a node never authorizes a caller against an outdated list of users", (
       await expect(clerk.get("k")).rejects.toMatchObject(DENIED);
     }));
 
-  test.each(ENGINE_NAMES)("after a restart from a snapshot with wider permissions, %s", (engine) =>
+  testVariants(ENGINE_NAMES)("after a restart from a snapshot with wider permissions, %s", (engine) =>
     withNodes(
       async (cluster) => {
         const { owner, secret } = await withUser(cluster);
@@ -87,7 +88,7 @@ describe("a node never authorizes a caller against an outdated list of users", (
 });
 
 describe("a waiting watch delivers nothing after its permission has ended", () => {
-  test.each(ENGINE_NAMES)("%s", (engine) =>
+  testVariants(ENGINE_NAMES)("%s", (engine) =>
     withNodes(
       async (cluster) => {
         const { owner, secret } = await withUser(cluster);
@@ -117,7 +118,7 @@ describe("a waiting watch delivers nothing after its permission has ended", () =
 });
 
 describe("a user waits while the nodes catch up, and is not refused", () => {
-  test.each(ENGINE_NAMES)("%s", (engine) =>
+  testVariants(ENGINE_NAMES)("%s", (engine) =>
     withNodes(
       async (cluster) => {
         const { secret } = await withUser(cluster);

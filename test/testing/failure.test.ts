@@ -10,6 +10,7 @@ import { KvStore, type Clerk } from "../../kvraft/internal.js";
 import { EventKind, ROLES } from "../../sim/internal.js";
 import type { SimulatedCluster } from "../../testing/index.js";
 import { SEED } from "../harness/runner/depth.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, recordOf, sleep } from "./helpers.js";
 
@@ -32,7 +33,7 @@ async function failsAtRestart(cluster: SimulatedCluster): Promise<void> {
   await cluster.chaos(4000);
 }
 
-test.each(["raft", "paxos"] as const)(
+testVariants(["raft", "paxos"] as const)(
   "a failure on %s is shrunk, drawn and replayed",
   { tags: "slow" },
   async (engine) => {

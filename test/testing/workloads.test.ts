@@ -1,11 +1,12 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 
 import { KvraftError } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/index.js";
 import { EventKind } from "../../sim/internal.js";
 import { byDepth } from "../harness/runner/depth.js";
+import { testVariants } from "../harness/runner/variants.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, recordOf, sleep } from "./helpers.js";
 
@@ -36,7 +37,7 @@ const UNCHECKED: readonly Call[] = [
   (clerk, key) => clerk.withLock(key, { ttlMs: 500 }, () => clerk.get(key)),
 ];
 
-test.each(["raft", "paxos"] as const)("a correct store on %s passes, whatever the programs call", async (engine) => {
+testVariants(["raft", "paxos"] as const)("a correct store on %s passes, whatever the programs call", async (engine) => {
   let succeeded = 0;
   await simulateStore({ seeds: byDepth(1, 2) * UNCHECKED.length, engine }, async (cluster) => {
     const { random, seed } = cluster;
@@ -61,7 +62,7 @@ test.each(["raft", "paxos"] as const)("a correct store on %s passes, whatever th
   expect(succeeded).toBeGreaterThan(byDepth(500, 1000));
 });
 
-test.each(["raft", "paxos"] as const)("recording does not change a run on %s that has snapshots", async (engine) => {
+testVariants(["raft", "paxos"] as const)("recording does not change a run on %s that has snapshots", async (engine) => {
   const error = await failureOf({ engine }, async (cluster) => {
     const clerk = cluster.clerk();
     cluster.machine(0).crash();

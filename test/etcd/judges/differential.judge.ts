@@ -4,9 +4,11 @@ import { deepStrictEqual, doesNotMatch } from "node:assert";
 import { Agent, request, type IncomingMessage } from "node:http";
 import { createInterface } from "node:readline";
 
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished } from "vitest";
 
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { byDepth, FIRST_SEEDS, FIXED_SEED } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { RandomCalls, ZERO, type Body, type Request } from "./differential-calls.js";
 import { Cluster, startEtcd } from "./harness.js";
 
@@ -162,15 +164,8 @@ async function compareLocks(pair: Pair): Promise<void> {
 }
 
 describe("kvraft and a real etcd", () => {
-  test.for(
-    FIRST_SEEDS.flatMap(
-      (seed) =>
-        [
-          ["raft", seed],
-          ["paxos", seed],
-        ] as const,
-    ),
-  )("give the same answers to random calls, on %s (seed %i)", async ([engine, seed]) => {
+  const rows = FIRST_SEEDS.flatMap((seed) => ENGINE_NAMES.map((engine) => [engine, seed] as const));
+  testVariants(rows)("give the same answers to random calls, on %s (seed %i)", async (engine, seed) => {
     const [etcd, cluster] = await Promise.all([startEtcd(), Cluster.start({ engine })]);
     const pair = new Pair(etcd.url);
     const calls = new RandomCalls(engine === "raft" ? seed : seed + 1);

@@ -1,10 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished } from "vitest";
 
 import { byDepth, SEED } from "../runner/depth.js";
 import { vitestCommand } from "../runner/replay-command.js";
+import { testVariants } from "../runner/variants.js";
 import { Links } from "./links.js";
 import { forkRandom, type Random, SeededRandom } from "../../../runtime/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
@@ -43,7 +44,7 @@ export interface CrashOptions extends Pick<ProcessClusterOptions, "starterFor"> 
  */
 export function crashTest(title: string, options: CrashOptions, faults: (scene: Scene) => Promise<void>): void {
   const { engines = ENGINE_NAMES, limitMs = 100_000, settings, ...rest } = options;
-  test.each(engines)(`${title} (%s)`, { timeout: limitMs + REPORT_MS }, async (engine) => {
+  testVariants(engines)(`${title} (%s)`, { timeout: limitMs + REPORT_MS }, async (engine) => {
     // The seed determines the order of the faults and each client's operations, but not their real-time interleaving.
     const random = new SeededRandom(SEED);
     const links = await Links.between(await addresses(3), forkRandom(random, "network"));

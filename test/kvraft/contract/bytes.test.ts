@@ -8,6 +8,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import type { Clerk } from "../../../kvraft/index.js";
 import { openStore } from "../../../server/index.js";
 import { TestNodes } from "../../harness/process/nodes.js";
+import { pinned } from "../../harness/runner/variants.js";
 import { onEveryClerk } from "./clerks.js";
 
 const foreignBytes = (length: number): Uint8Array => runInNewContext(`new Uint8Array(${length}).fill(1)`);
@@ -49,7 +50,7 @@ test("bytes are copied at a call that waits for fake time", async () => {
   await expectCopiedAtCall(kv, Uint8Array.of(1), () => vi.advanceTimersByTime(60_000));
 });
 
-onEveryClerk("each value that a caller gets has a buffer of its own", async ({ kv }) => {
+onEveryClerk("each value that a caller gets has a buffer of its own", pinned("on disk"), async ({ kv }) => {
   for (const length of [3, 2000]) {
     const bytes = Buffer.alloc(length, 1);
     const consume = ({ value }) => expect(takeOver(value).toString("hex")).toBe(bytes.toString("hex"));

@@ -5,6 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import { CALLS } from "../../../kvraft/client/call-table.js";
 import { spyOnBody } from "../../harness/clerk-spy.js";
+import { pinned } from "../../harness/runner/variants.js";
 import { CALL_SAMPLES, sampleArguments, type CallSample } from "../../harness/samples.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
@@ -53,32 +54,36 @@ onEveryClerk("missing keys, empty values and versions", async ({ kv }) => {
   expect([await kv.delete(KEY), await kv.get(KEY)]).toEqual([true, ""]);
 });
 
-onEveryClerk("a method works wherever it is passed, with its default timeout", async ({ kv, defaultTimeoutMs }) => {
-  const ways = {
-    destructured: (name, args) => kv[name].apply(undefined, args),
-    spread: (name, args) => ({ ...kv })[name](...args),
-    proxied: (name, args) => new Proxy(kv, {})[name](...args),
-    inherited: (name, args) => Object.create(kv)[name](...args),
-    "a callback": (name, args) => (args.length === 1 ? args.map(kv[name])[0] : kv[name](...args)),
-  };
-  for (const [name, sample] of STAYING_OPEN) {
-    const { optionsAt, waits } = CALLS[name];
-    expect(kv[name].name).toBe(name);
-    for (const [way, call] of Object.entries(ways)) {
-      const result = await resultOf(name, kv, () => {
-        using spy = spyOnBody(name);
-        const returned = call(name, argumentsOf(name, sample));
-        expect(spy.mock.calls[0][optionsAt]?.timeoutMs, `${name}, ${way}`).toBe(waits ? undefined : defaultTimeoutMs);
-        return returned;
-      });
-      expect({ result }, `${name}, ${way}`).toMatchObject({ result: sample.result });
+onEveryClerk(
+  "a method works wherever it is passed, with its default timeout",
+  pinned("connect with a default timeout", "a store with a default timeout", "a shared store's owner"),
+  async ({ kv, defaultTimeoutMs }) => {
+    const ways = {
+      destructured: (name, args) => kv[name].apply(undefined, args),
+      spread: (name, args) => ({ ...kv })[name](...args),
+      proxied: (name, args) => new Proxy(kv, {})[name](...args),
+      inherited: (name, args) => Object.create(kv)[name](...args),
+      "a callback": (name, args) => (args.length === 1 ? args.map(kv[name])[0] : kv[name](...args)),
+    };
+    for (const [name, sample] of STAYING_OPEN) {
+      const { optionsAt, waits } = CALLS[name];
+      expect(kv[name].name).toBe(name);
+      for (const [way, call] of Object.entries(ways)) {
+        const result = await resultOf(name, kv, () => {
+          using spy = spyOnBody(name);
+          const returned = call(name, argumentsOf(name, sample));
+          expect(spy.mock.calls[0][optionsAt]?.timeoutMs, `${name}, ${way}`).toBe(waits ? undefined : defaultTimeoutMs);
+          return returned;
+        });
+        expect({ result }, `${name}, ${way}`).toMatchObject({ result: sample.result });
+      }
     }
-  }
-  const { close, [Symbol.asyncDispose]: dispose } = { ...kv };
-  await close("SIGTERM", 15);
-  await dispose();
-  await expect(kv.get(KEY)).rejects.toMatchObject({ code: "CLOSED" });
-});
+    const { close, [Symbol.asyncDispose]: dispose } = { ...kv };
+    await close("SIGTERM", 15);
+    await dispose();
+    await expect(kv.get(KEY)).rejects.toMatchObject({ code: "CLOSED" });
+  },
+);
 
 onEveryClerk("a program reaches none of the package's own methods", async ({ kv }) => {
   expect(Reflect.ownKeys(Object.getPrototypeOf(kv))).toEqual(["constructor"]);
@@ -134,7 +139,7 @@ onEveryClerk("the stack of a call that fails before it starts has the caller", a
   }
 });
 
-onEveryClerk("the stack of ABORTED and TIMEOUT has the caller", async ({ kv }) => {
+onEveryClerk("the stack of ABORTED and TIMEOUT has the caller", pinned("the simulator"), async ({ kv }) => {
   await kv.lock("t/lock");
   for (const [name, sample] of STAYING_OPEN.filter(([each]) => CALLS[each].known.includes("signal"))) {
     // A read waits for this write, even in a store that could answer at once.

@@ -1,4 +1,4 @@
-// Every way to get a Clerk. The tests in this folder run on each of them.
+// Every way to get a Clerk. They are the variants of the tests in this folder.
 //
 // These differences are deliberate, and docs/reference/clerk.md lists them:
 // - In a sharded store, an atomic call stays within one folder. So these tests keep their keys in "t/".
@@ -7,13 +7,14 @@
 // - Only a store in memory follows fake timers (test/server/embedded/fake-timers.test.ts).
 // - Only an `openStore` has `backup`, and closing it also closes its store, unless that is shared.
 
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, vi, type TestOptions } from "vitest";
 
 import { makeClerk, type Clerk } from "../../../kvraft/index.js";
 import { realRuntime, type Clock } from "../../../runtime/index.js";
 import { connect, openStore } from "../../../server/index.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
 import { share, sharer } from "../../harness/process/sharers.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { simulateStore } from "../../harness/sim/simulate-store.js";
 
@@ -85,17 +86,17 @@ const CLERKS: Record<string, (run: Run) => Promise<void>> = {
 /** A guest warns when its owner is slow to reply. That depends on the machine's load, not on the story. */
 const SLOW_OWNER = /calls of a shared store have no reply yet.*does not answer/;
 
-/** Defines one test for each way to get a Clerk. Each has a new, empty store, and must give just these warnings. */
-export function onEveryClerk(title: string, story: Story, expectedWarnings: readonly string[] = []): void {
+/** Defines a test whose variants are the ways to get a Clerk. Each has a new, empty store, and must give no warning. */
+export function onEveryClerk(title: string, ...args: [Story] | [TestOptions, Story]): void {
+  const [options, story] = args.length === 1 ? [{}, args[0]] : args;
   const { clock } = realRuntime();
   describe(title, () => {
-    test.each(Object.keys(CLERKS))("%s", async (kind) => {
+    testVariants(Object.keys(CLERKS))("%s", options, async (kind) => {
       const warnings: string[] = [];
       const spy = vi.spyOn(process, "emitWarning").mockImplementation((warning) => void warnings.push(String(warning)));
       onTestFinished(() => spy.mockRestore());
       await CLERKS[kind]((world) => story({ clock, ...world }));
-      const ofStory = warnings.filter((warning) => !SLOW_OWNER.test(warning));
-      expect(ofStory).toEqual(expectedWarnings.map((text) => expect.stringContaining(text)));
+      expect(warnings.filter((warning) => !SLOW_OWNER.test(warning))).toEqual([]);
     });
   });
 }

@@ -5,6 +5,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { Clerks, makeClerk, type Clerk, type HeldLock } from "../../../kvraft/internal.js";
 import { openStore } from "../../../server/index.js";
+import { pinned } from "../../harness/runner/variants.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
@@ -29,7 +30,7 @@ function hold(kv: Clerk, kind: string, stop: () => unknown, options = LONG): Pro
   });
 }
 
-onEveryClerk("the methods of locks, leases and jobs work when passed on", async ({ kv }) => {
+onEveryClerk("the methods of locks, leases and jobs work when passed on", pinned("a sharded store"), async ({ kv }) => {
   for (const name of ["release", Symbol.asyncDispose]) {
     const lease = await kv.lease({ ...LONG, folder: "t" });
     await kv.put("t/k", "v", { lease: structuredClone(lease) });

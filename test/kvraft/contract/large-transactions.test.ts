@@ -4,6 +4,7 @@
 import { expect, test } from "vitest";
 
 import { countKeys, deleteRangeOnCommit, incrementOnCommit } from "../../../kvraft/index.js";
+import { pinned } from "../../harness/runner/variants.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
@@ -17,19 +18,23 @@ const refusal = (message) => ({
   maybeApplied: false,
 });
 
-onEveryClerk("the largest transaction commits as one revision", async ({ kv }) => {
-  const keys = keysOf(MAX);
-  let revision = 0;
-  const body = async (tx) => {
-    await readAll(tx, keys);
-    for (const key of keys) incrementOnCommit(tx, key, 1, { atLeast: 0, atMost: 1, ttlMs: 600_000 });
-  };
-  await kv.transaction(body, { timeoutMs: 120_000, onRevision: (committed) => (revision = committed) });
-  for await (const item of kv.watch("t/", { from: revision })) {
-    expect([item.revision, item.changes.length]).toEqual([revision, MAX]);
-    break;
-  }
-});
+onEveryClerk(
+  "the largest transaction commits as one revision",
+  pinned("connect with a default timeout"),
+  async ({ kv }) => {
+    const keys = keysOf(MAX);
+    let revision = 0;
+    const body = async (tx) => {
+      await readAll(tx, keys);
+      for (const key of keys) incrementOnCommit(tx, key, 1, { atLeast: 0, atMost: 1, ttlMs: 600_000 });
+    };
+    await kv.transaction(body, { timeoutMs: 120_000, onRevision: (committed) => (revision = committed) });
+    for await (const item of kv.watch("t/", { from: revision })) {
+      expect([item.revision, item.changes.length]).toEqual([revision, MAX]);
+      break;
+    }
+  },
+);
 
 test("the largest compare fits into an ordinary user's request", () =>
   withNodes(async (cluster) => {

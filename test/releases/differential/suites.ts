@@ -10,12 +10,18 @@ import type { Program } from "./program.js";
 
 export interface Suite {
   readonly name: string;
+  readonly generator: string;
   readonly count: number;
   readonly programOf: (seed: number) => Program;
 }
 
 function suite(generate: typeof tour, host: Program["host"], count: number): Suite {
-  return { name: `${generate.name} on ${host}`, count, programOf: (seed) => generate(seed, host) };
+  return {
+    name: `${generate.name} on ${host}`,
+    generator: generate.name,
+    count,
+    programOf: (seed) => generate(seed, host),
+  };
 }
 
 export const TOURS = suite(tour, "makeClerk", byDepth(20, 125));

@@ -12,6 +12,7 @@ import { EtcdClient } from "../../harness/process/etcd-client.js";
 import { EtcdNodes } from "../../harness/process/etcd-nodes.js";
 import { addresses, scratch } from "../../harness/process/nodes.js";
 import { stallFreeRuntime } from "../../harness/process/stalls.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { until } from "../../harness/waiting.js";
 import { Authority } from "../../transport/certificates.js";
 import { closed, DENIED } from "../etcd-scene.js";
@@ -111,7 +112,7 @@ describe("a numeric certificate that is no node's gets no keys, backups or opera
 });
 
 describe("nodes with new ids join, leave and move shards under TLS", () => {
-  test.each(ENGINE_NAMES)("a member that has missed the change of all others catches up (%s)", async (engine) => {
+  testVariants(ENGINE_NAMES)("a member that has missed the change of all others catches up (%s)", async (engine) => {
     const { at, start } = await machines([1, 2, 3, 6, 7], { engine });
     const founders = await Promise.all([1, 2, 3].map((id) => start(id, [1, 2, 3])));
     await until(WAIT_MS, "the cluster has formed", () => founders.every((node) => node.status().clusterIdentity));

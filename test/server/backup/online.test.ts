@@ -13,6 +13,7 @@ import type { StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
 import { begin, collect, contentsOf } from "../../harness/backups.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { after, connectThrough } from "../../harness/sim/one-address.js";
 import { Sum } from "../../harness/sim/sum.js";
@@ -46,7 +47,7 @@ function story(
 /** Slow heartbeats make minutes of virtual time cheap. */
 const SLOW: NodeSettings = { heartbeatInterval: 2000, electionTimeout: 6000 };
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test(
     "a client, a follower and a client with one address each get all groups",
     story(

@@ -19,6 +19,7 @@ import { collect, contentsOf } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 
 /** Writes five keys, and flips a bit in the log where `text` stands. */
 async function damagedStore(text: string, engine = "raft") {
@@ -37,7 +38,7 @@ async function damagedStore(text: string, engine = "raft") {
   return { dataDir, log, bytes };
 }
 
-test.each(ENGINE_NAMES)(
+testVariants(ENGINE_NAMES)(
   "the command in a lone node's error saves the writes before the damage (%s)",
   async (engine) => {
     const { dataDir, log, bytes } = await damagedStore("value3", engine);

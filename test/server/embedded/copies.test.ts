@@ -14,6 +14,7 @@ import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 import { sharer } from "../../harness/process/sharers.js";
 import { smallDisks } from "../../harness/process/small-disks.js";
+import { testVariants } from "../../harness/runner/variants.js";
 
 const groupOf = (dataDir) => join(dataDir, "node-1", "kv");
 
@@ -65,21 +66,24 @@ async function followSalvage(message, engine = "raft") {
 }
 
 describe("the log of a closed store that is cut short", () => {
-  test.each(ENGINE_NAMES)("is refused and left alone, and the error's command saves the rest (%s)", async (engine) => {
-    const dataDir = await closedStore({ engine });
-    cutAt(dataDir, "order 10 ");
-    const before = contentsOf(dataDir);
+  testVariants(ENGINE_NAMES)(
+    "is refused and left alone, and the error's command saves the rest (%s)",
+    async (engine) => {
+      const dataDir = await closedStore({ engine });
+      cutAt(dataDir, "order 10 ");
+      const before = contentsOf(dataDir);
 
-    const error = await openStore({ dataDir, engine }).catch((thrown) => thrown);
-    expect(error).toMatchObject({ code: "CORRUPT_LOG", file: newestLogOf(dataDir) });
-    expect(error.message).toMatch(/interrupted copy, or it was copied before that stop/);
-    await expect(openStore({ dataDir, engine, shared: true })).rejects.toMatchObject({ code: "CORRUPT_LOG" });
-    expect(contentsOf(dataDir)).toEqual(before);
+      const error = await openStore({ dataDir, engine }).catch((thrown) => thrown);
+      expect(error).toMatchObject({ code: "CORRUPT_LOG", file: newestLogOf(dataDir) });
+      expect(error.message).toMatch(/interrupted copy, or it was copied before that stop/);
+      await expect(openStore({ dataDir, engine, shared: true })).rejects.toMatchObject({ code: "CORRUPT_LOG" });
+      expect(contentsOf(dataDir)).toEqual(before);
 
-    const { report, orders } = await followSalvage(error.message, engine);
-    expect(report).toMatch(/lacks all writes after entry \d+/);
-    expect(orders).toBe(10);
-  });
+      const { report, orders } = await followSalvage(error.message, engine);
+      expect(report).toMatch(/lacks all writes after entry \d+/);
+      expect(orders).toBe(10);
+    },
+  );
 
   test("is found at every length, also if it ends with a whole record or with zeros", async () => {
     const dataDir = await closedStore();

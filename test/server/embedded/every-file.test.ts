@@ -12,6 +12,7 @@ import { Child } from "../../../tools/launcher/index.js";
 import { needs } from "../../harness/platform.js";
 import { addresses, freePorts, scratch } from "../../harness/process/nodes.js";
 import { PROGRAM } from "../../harness/process/processes.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 
 const LOG = "wal-0000000000000001.log";
 const SNAPSHOT = "snapshot-0000000000000001.data";
@@ -67,9 +68,8 @@ const HARMS = {
   overwritten: (path, older) => fs.writeFileSync(path, older),
 };
 
-test.each(Object.keys(HOSTS).flatMap((host) => Object.keys(HARMS).map((harm) => [host, harm])))(
-  "%s keeps every write or reports the loss, whichever file is %s",
-  async (host, harm) => {
+describeVariants(Object.keys(HOSTS))("%s", (host) => {
+  test.each(Object.keys(HARMS))("keeps every write or reports the loss, whichever file is %s", async (harm) => {
     const warnings = spyOnWarnings();
     const open = HOSTS[host];
     // Only the run that is harmed needs a process of its own.
@@ -96,8 +96,8 @@ test.each(Object.keys(HOSTS).flatMap((host) => Object.keys(HARMS).map((harm) => 
       const values = await Promise.all([next.clerk.get("old"), next.clerk.get("new")]).finally(next.close);
       expect(values, path).toEqual(["kept", "kept"]);
     }
-  },
-);
+  });
+});
 
 test("a store replaces its lock, its snapshot and node.json while it serves", async () => {
   const warnings = spyOnWarnings();

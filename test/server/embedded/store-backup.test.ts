@@ -4,7 +4,7 @@
 import { cpSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { readBackup } from "../../../server/backup/format.js";
 import { connect, inspectBackup, openStore, restore, startNode } from "../../../server/index.js";
@@ -16,6 +16,7 @@ import { needs } from "../../harness/platform.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch, TestNodes } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 import { until } from "../../harness/waiting.js";
 
 const secret = "the secret of the nodes";
@@ -63,7 +64,7 @@ async function restoreRestricted(backup: Buffer): Promise<TestNodes> {
   return nodes;
 }
 
-describe.each([
+describeVariants([
   { shared: false, engine: "raft" },
   { shared: true, engine: "paxos" },
 ] as const)("with shared: $shared, on $engine", ({ shared, engine }) => {

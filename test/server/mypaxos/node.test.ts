@@ -9,6 +9,7 @@ import type { EngineName } from "../../../server/config/settings.js";
 import { connect, type NodeAddress, PaxosClient, PaxosNode } from "../../../server/index.js";
 import { addresses, scratch } from "../../harness/process/nodes.js";
 import { stallFreeRuntime } from "../../harness/process/stalls.js";
+import { describeVariants, testVariants } from "../../harness/runner/variants.js";
 import { track, until, within } from "../../harness/waiting.js";
 import { blockingDisk } from "../blocking-disk.js";
 import { PaxosNodes } from "./paxos-nodes.js";
@@ -43,7 +44,7 @@ describe("groups", () => {
     expect(() => nodes.node(1).leaderOf(9)).toThrow(/no group "group-9"/);
   });
 
-  test.each(ENGINES)(
+  testVariants(ENGINES)(
     "a callback that throws stops its group on that node, once; the others continue: $name",
     async ({ name }) => {
       const nodes = await PaxosNodes.start([1, 2, 3], {}, name);
@@ -331,7 +332,7 @@ describe("a client", () => {
 
 const names = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
-describe.each(ENGINES)("nodes that are down, over $name", ({ name }) => {
+describeVariants(ENGINES)("nodes that are down, over $name", ({ name }) => {
   test("the first start needs every node, and from then on one that is down stalls no other", async () => {
     const nodes = await PaxosNodes.start([1, 2], {}, name);
     await until(WAIT_MS, "node 1 waits for node 3 alone", () => String(nodes.node(1).status().awaitedFounders) === "3");

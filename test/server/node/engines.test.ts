@@ -14,6 +14,7 @@ import { simulate } from "../../../sim/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { addresses, scratch, TestNodes } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { DriverCluster } from "../../harness/sim/driver-cluster.js";
 import { until } from "../../harness/waiting.js";
 import { blockingDisk } from "../blocking-disk.js";
@@ -25,31 +26,39 @@ function filesIn(directory: string): Record<string, string> {
   return Object.fromEntries(paths.map((path) => [path, readFileSync(path, "hex")]));
 }
 
-test.each(ENGINE_NAMES)("commands are timed from the storage to the state machine, and nothing else is (%s)", (name) =>
-  simulate({ seed: SEED }, async (runtime) => {
-    const times: number[] = [];
-    const nothing = (): void => {};
-    const observer = { synced: nothing, stored: nothing, applied: nothing, answered: nothing, snapshotTaken: nothing };
-    const watch = new GroupWatch(runtime.clock, { ...observer, committed: (ms) => void times.push(ms) });
-    const config = { noopOnElection: true };
-    const storage = (_: number, persister: Persister): Storage => watch.storage(persister);
-    const cluster = new DriverCluster(runtime, 1, { engine: engines[name].make, config, storage });
-    await cluster.leader();
-    const { raft, applied } = cluster.nodes[0]!;
-    const machine = watch.state({ apply: nothing, snapshot: () => [], restore: nothing });
-    for (const [i, command] of ["a", "b", "c"].entries()) {
-      raft.start(command);
-      await cluster.until(() => applied.length === i + 1);
-      // The new leader's first entry, which is no command, is the first in the log.
-      machine.apply(command, { index: i + 2, term: 1 });
-      if (command === "b") raft.snapshot(2, Uint8Array.of(1));
-    }
-    expect(times).toHaveLength(3);
-  }),
+testVariants(ENGINE_NAMES)(
+  "commands are timed from the storage to the state machine, and nothing else is (%s)",
+  (name) =>
+    simulate({ seed: SEED }, async (runtime) => {
+      const times: number[] = [];
+      const nothing = (): void => {};
+      const observer = {
+        synced: nothing,
+        stored: nothing,
+        applied: nothing,
+        answered: nothing,
+        snapshotTaken: nothing,
+      };
+      const watch = new GroupWatch(runtime.clock, { ...observer, committed: (ms) => void times.push(ms) });
+      const config = { noopOnElection: true };
+      const storage = (_: number, persister: Persister): Storage => watch.storage(persister);
+      const cluster = new DriverCluster(runtime, 1, { engine: engines[name].make, config, storage });
+      await cluster.leader();
+      const { raft, applied } = cluster.nodes[0]!;
+      const machine = watch.state({ apply: nothing, snapshot: () => [], restore: nothing });
+      for (const [i, command] of ["a", "b", "c"].entries()) {
+        raft.start(command);
+        await cluster.until(() => applied.length === i + 1);
+        // The new leader's first entry, which is no command, is the first in the log.
+        machine.apply(command, { index: i + 2, term: 1 });
+        if (command === "b") raft.snapshot(2, Uint8Array.of(1));
+      }
+      expect(times).toHaveLength(3);
+    }),
 );
 
 describe("two engines", () => {
-  test.each(ENGINE_NAMES)("data of %s are refused by the other engine, and left unchanged", async (engine) => {
+  testVariants(ENGINE_NAMES)("data of %s are refused by the other engine, and left unchanged", async (engine) => {
     const options = { nodes: await addresses(1), myid: 1, dataDir: scratch(), electionTimeout: 50 };
     {
       await using node = await startNode({ ...options, engine });

@@ -5,6 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import { BufferPool, crc32, encode, MAX_UNPOOLED_BYTES } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 
 const GARBAGE = 0xc1;
@@ -42,57 +43,61 @@ function valueOf(n: number): string | Uint8Array {
 /** A failure prints this instead of a megabyte. */
 const digestOf = (value: string | Uint8Array = ""): string => `${typeof value} ${value.length} ${crc32(value)}`;
 
-test.each(ENGINE_NAMES)("no buffer is seen after its reuse, with slow disks, thin links and retries (%s)", (engine) => {
-  const pools = spoilReleasedBuffers();
-  const count = 3 * 3 * SIZES.length;
-  const expected = Array.from({ length: count }, (_, n) => digestOf(valueOf(n)));
-  return withNodes(
-    async (cluster) => {
-      await cluster.startAll();
-      const clerks = [cluster.connect().clerk, cluster.connect().clerk, cluster.connect().clerk];
-      const { clerk } = cluster.connect();
-      await clerk.put("first", "");
+testVariants(ENGINE_NAMES)(
+  "no buffer is seen after its reuse, with slow disks, thin links and retries (%s)",
+  (engine) => {
+    const pools = spoilReleasedBuffers();
+    const count = 3 * 3 * SIZES.length;
+    const expected = Array.from({ length: count }, (_, n) => digestOf(valueOf(n)));
+    return withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const clerks = [cluster.connect().clerk, cluster.connect().clerk, cluster.connect().clerk];
+        const { clerk } = cluster.connect();
+        await clerk.put("first", "");
 
-      const watched: string[] = [];
-      const watching = (async (): Promise<void> => {
-        for await (const { changes } of clerk.watch("k/", { from: 1 })) {
-          for (const change of changes) if (change.type === "put") watched.push(digestOf(change.entry.value));
-          if (watched.length === count) return;
-        }
-      })();
+        const watched: string[] = [];
+        const watching = (async (): Promise<void> => {
+          for await (const { changes } of clerk.watch("k/", { from: 1 })) {
+            for (const change of changes) if (change.type === "put") watched.push(digestOf(change.entry.value));
+            if (watched.length === count) return;
+          }
+        })();
 
-      let done = 0;
-      const writing = expected.map(async (_, n) => {
-        const own = clerks[(n % 5) % clerks.length]!;
-        await own.put(`k/${n}`, valueOf(n));
-        done++;
-        return digestOf((await clerk.entry(`k/${n}`))?.value);
-      });
-      // The calls in flight are retried on the next leader.
-      await cluster.until(() => done >= count / 3);
-      const { id } = await cluster.leader();
-      cluster.crash(id, /* power */ true);
-      expect(done).toBeLessThan(count);
-      await cluster.start(id);
-      expect(await Promise.all(writing)).toEqual(expected);
-      await watching;
-      expect(watched.toSorted()).toEqual(expected.toSorted());
+        let done = 0;
+        const writing = expected.map(async (_, n) => {
+          const own = clerks[(n % 5) % clerks.length]!;
+          await own.put(`k/${n}`, valueOf(n));
+          done++;
+          return digestOf((await clerk.entry(`k/${n}`))?.value);
+        });
+        // The calls in flight are retried on the next leader.
+        await cluster.until(() => done >= count / 3);
+        const { id } = await cluster.leader();
+        cluster.crash(id, /* power */ true);
+        expect(done).toBeLessThan(count);
+        await cluster.start(id);
+        expect(await Promise.all(writing)).toEqual(expected);
+        await watching;
+        expect(watched.toSorted()).toEqual(expected.toSorted());
 
-      // After a power loss on all nodes, the values come from the disks.
-      for (const each of cluster.ids) cluster.crash(each, /* power */ true);
-      await cluster.startAll();
-      for (const [n, digest] of expected.entries()) expect(digestOf((await clerk.entry(`k/${n}`))?.value)).toBe(digest);
-      expect(cluster.failures).toEqual([]);
-      // server/config/state-limits.ts reserves the memory of this many pools.
-      expect(pools.size).toBe(2);
-    },
-    {
-      settings: { engine, maxRaftState: 4 << 20 },
-      disk: { writeMs: [1, 30], syncMs: [1, 30], bytesPerMs: 20_000 },
-      conditions: { delayMs: [1, 10], bytesPerMs: 10_000 },
-    },
-  );
-});
+        // After a power loss on all nodes, the values come from the disks.
+        for (const each of cluster.ids) cluster.crash(each, /* power */ true);
+        await cluster.startAll();
+        for (const [n, digest] of expected.entries())
+          expect(digestOf((await clerk.entry(`k/${n}`))?.value)).toBe(digest);
+        expect(cluster.failures).toEqual([]);
+        // server/config/state-limits.ts reserves the memory of this many pools.
+        expect(pools.size).toBe(2);
+      },
+      {
+        settings: { engine, maxRaftState: 4 << 20 },
+        disk: { writeMs: [1, 30], syncMs: [1, 30], bytesPerMs: 20_000 },
+        conditions: { delayMs: [1, 10], bytesPerMs: 10_000 },
+      },
+    );
+  },
+);
 
 test("a put of 1 MB on three nodes needs no new scratch buffer to encode it or to log it", () =>
   withNodes(async (cluster) => {

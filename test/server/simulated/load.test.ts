@@ -4,12 +4,13 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { StateMachine } from "../../../service/index.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 import { beginWithout, kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { Sum } from "../../harness/sim/sum.js";
 
 const KB = 1024;
 
-describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
+describeVariants(ENGINE_NAMES)("load (%s)", (engine) => {
   test("a node that was briefly down catches up from the log, not from a snapshot", () =>
     withNodes(
       async (cluster) => {

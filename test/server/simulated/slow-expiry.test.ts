@@ -1,12 +1,13 @@
 // @module-tag slow
 // TTLs and locks on whole nodes with the default settings, whose disks are slow or stalled.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { openStore } from "../../../server/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 import { withCluster } from "./slow-cluster.js";
 
 /** Puts keys of which five expire each second, for 20 s. */
@@ -47,7 +48,7 @@ async function expectOnlyOverdueReadsToWait(clerk, clock, stall) {
   expect(await overdue).toEqual(["", null]);
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const options = { settings: { engine } };
 
   test("a get of a permanent key waits for no sync while other keys expire", () =>

@@ -12,6 +12,7 @@ import { SimDisk, simulate } from "../../../sim/index.js";
 import { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../transport/index.js";
 import { SEED, seedsOf } from "../../harness/runner/depth.js";
+import { describeVariants, testVariants } from "../../harness/runner/variants.js";
 import { Pool } from "../../harness/sim/pool.js";
 import { LONG, withCluster } from "./slow-cluster.js";
 
@@ -24,7 +25,7 @@ async function expectRest({ running, runtime: { clock } }) {
   expect(logEnds()).toEqual(settled);
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test.each([
     [0, 0, 2250],
     [400, 400, 6000],
@@ -240,7 +241,7 @@ describe("a short stall", () => {
       await expect(client.transferLeadership(target)).rejects.toMatchObject({ code: "TRANSFER_FAILED" });
     }));
 
-  test.each(ENGINE_NAMES)(
+  testVariants(ENGINE_NAMES)(
     "of a target that misses a write and then campaigns fails no transfer (%s)",
     async (engine) => {
       const transferBy =

@@ -8,6 +8,7 @@ import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { LinkNetwork } from "../../../sim/index.js";
 import { simulateStore } from "../../../testing/index.js";
 import { FIXED_SEED, SEED } from "../../harness/runner/depth.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 
 /** In bytes per millisecond. */
@@ -86,8 +87,8 @@ const cells = Object.keys(SPEEDS).flatMap((speed) =>
   Object.keys(LINKS).flatMap((links) => Object.keys(LOADS).map((load) => [load, links, speed])),
 );
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
-  describe.each(Object.keys(HOSTS))("in %s", (host) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
+  describeVariants(Object.keys(HOSTS))("in %s", (host) => {
     test.each(cells)("%s over %s of %s", (load, links, speed) =>
       HOSTS[host](engine, async ({ clerk, clock, network }) => {
         const { bytes } = LOADS[load];
@@ -196,7 +197,7 @@ describe("over a client's link of 256 kbit/s", () => {
   });
 });
 
-describe.each(ENGINE_NAMES)("with %s, a put that takes longer than rpcTimeoutMs over two thin hops", (engine) => {
+describeVariants(ENGINE_NAMES)("with %s, a put that takes longer than rpcTimeoutMs over two thin hops", (engine) => {
   test.each(["direct", "forwarded"])("is replicated once, and returns (%s)", (route) =>
     withNodes(
       async (cluster) => {

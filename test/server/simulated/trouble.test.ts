@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { checkLinearizable, HistoryRecorder } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { byDepth, seedsOf } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { kvOf, nodeStory, withNodes } from "../../harness/sim/node-story.js";
 
 test(
@@ -43,7 +44,7 @@ function hang(cluster: NodeCluster, ids: readonly number[], untilMs: number): vo
   for (const id of ids) cluster.machine(id).timing.hungUntil = untilMs;
 }
 
-test.each(["raft", "paxos"] as const)(
+testVariants(["raft", "paxos"] as const)(
   "every node in turn loses its power under load, and in the end all at once (%s)",
   async (engine) => {
     for (const seed of seedsOf(byDepth(1, 3))) {

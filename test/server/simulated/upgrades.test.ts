@@ -19,6 +19,7 @@ import { findingsOf } from "../../../server/health/findings.js";
 import { healthOf } from "../../../server/health/health.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
+import { describeVariants } from "../../harness/runner/variants.js";
 import { runNextRelease } from "../../harness/sim/next-release.js";
 import { beginWithout, withNodes } from "../../harness/sim/node-story.js";
 
@@ -41,7 +42,7 @@ test("the release is the version of the package", () => {
   expect(JSON.parse(readText("package.json"))).toMatchObject({ version: RELEASE });
 });
 
-describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
+describeVariants(ENGINE_NAMES)("the cluster version, %s", (engine) => {
   const story = (tell: (cluster: NodeCluster) => Promise<void>) => () => {
     runNextRelease();
     return withNodes(tell, { settings: { engine } });

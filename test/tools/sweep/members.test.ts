@@ -19,6 +19,7 @@ import { MemberOracle } from "../../../tools/sweep/invariants/members.js";
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 
 function list(voters: readonly number[], learners: readonly number[] = [], generation = 1): MemberList {
   const member = (id: number) => ({ id, incarnation: "old", address: "", isVoter: voters.includes(id) });
@@ -126,7 +127,7 @@ describe("plans that change the members", () => {
     for (const plan of plans) expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   });
 
-  test.each(ENGINE_NAMES)("%s reaches the last target, on bare servers and on nodes", async (engine) => {
+  testVariants(ENGINE_NAMES)("%s reaches the last target, on bare servers and on nodes", async (engine) => {
     expect(await finalMembers(planOf(engine, changes))).toBe("S1 S2 S3 (S4)");
     expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 9000 })).toBe("S1 S2 S3 (S4)");
   });

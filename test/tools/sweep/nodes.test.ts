@@ -7,8 +7,9 @@ import { checkPlan, ENGINE_NAMES, NODE_MARKS, runPlan } from "../../../tools/swe
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { cases, SEED, seedsOf, storedSeed } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 
-test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
+testVariants(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (const seed of seedsOf(cases(8))) {
     const plan = planOf(seed, { engine, nodes: true });
     const { violation, operations } = await checkPlanRun(plan, { checkDeterminism: true });
@@ -22,7 +23,7 @@ test("half of the plans cut the clients off from the leader", () => {
   expect(plans.some(({ hidesLeader }) => hidesLeader)).toBe(true);
 });
 
-test.each(ENGINE_NAMES)("full nodes of %s meet reloads, restarts and crash hints behind proxies", async (engine) => {
+testVariants(ENGINE_NAMES)("full nodes of %s meet reloads, restarts and crash hints behind proxies", async (engine) => {
   const missing = new Set(Object.keys(NODE_MARKS));
   for (const seed of seedsOf(1000)) {
     const plan = planOf(seed, { engine, nodes: true });
@@ -41,7 +42,7 @@ test("a plan for full nodes does not run without them", async () => {
   await expect(runPlan(planOf(SEED, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
 });
 
-test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both recover", async (engine) => {
+testVariants(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both recover", async (engine) => {
   // The faults below need the settings of this plan, whose five nodes are members throughout.
   const { faults: _, ...plan } = planOf(storedSeed(1), { engine, nodes: true });
   for (const [one, other] of [
@@ -71,7 +72,7 @@ test("a plan for full nodes survives a JSON round trip", () => {
   }
 });
 
-test.each(ENGINE_NAMES)(
+testVariants(ENGINE_NAMES)(
   "full nodes of %s replace leaders both early and after the election timeout",
   async (engine) => {
     const kinds = new Set<string>();

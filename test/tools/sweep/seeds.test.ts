@@ -1,20 +1,21 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { describe, expect } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { ENGINE_NAMES, ENGINES, FAULT_KINDS, generatePlan, runPlan } from "../../../tools/sweep/index.js";
 import { FIXED_SEED, seedsOf } from "../../harness/runner/depth.js";
+import { testVariants } from "../../harness/runner/variants.js";
 
 describe("sweep seeds", () => {
-  test.each(ENGINE_NAMES)("%s: the first few violate no invariant", async (engine) => {
+  testVariants(ENGINE_NAMES)("%s: the first few violate no invariant", async (engine) => {
     for (const seed of seedsOf(3)) {
       const plan = generatePlan(seed, engine);
       expect((await runPlan(plan)).violation, `replay: ${replayCommand(plan)}`).toBeNull();
     }
   });
 
-  test.each(ENGINE_NAMES)(
+  testVariants(ENGINE_NAMES)(
     "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
     async (engine) => {
       const reached = new Set<string>();

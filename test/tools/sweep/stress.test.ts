@@ -1,11 +1,12 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { type EngineName, generatePlan, type Plan, runPlan } from "../../../tools/sweep/index.js";
 import type { Operation } from "../../../tools/sweep/plan/load.js";
 import { byDepth, SEED, seedsOf, storedSeed } from "../../harness/runner/depth.js";
+import { describeVariants, pinned } from "../../harness/runner/variants.js";
 
 // What bytes, distance and missing files do to a cluster.
 
@@ -40,7 +41,7 @@ function busy(seed: number, engine: EngineName): Plan {
   return { ...plan, chaosMs, clients: plan.clients.map((client) => ({ ...client, untilMs: chaosMs })) };
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a value that needs longer than a heartbeat is sent once", async () => {
     const plan = quiet(engine, [{ operations: times(3, (i) => operation(0, i, { bytes: 64 * KB })) }]);
     const limits = { ...plan.limits, livenessMs: 10_000, elections: 0, sentPerByte: 3 };
@@ -48,7 +49,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     expect(violation).toBeNull();
   });
 
-  test("a follower does not stall when a large append overtakes a small one", async () => {
+  test("a follower does not stall when a large append overtakes a small one", pinned(...ENGINE_NAMES), async () => {
     const plan = generatePlan(storedSeed(126), engine, "heavy");
     expect((await runPlan({ ...plan, raft: { ...plan.raft, lossyNetwork: false } })).violation).toBeNull();
   });
@@ -77,7 +78,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     expect((await runPlan(plan)).violation).toBeNull();
   });
 
-  test.each(seedsOf(2))("a distant server catches up while clients write: seed %i", async (seed) => {
+  test.each(seedsOf(2))("a distant server catches up while clients write: seed %i", pinned("raft"), async (seed) => {
     expect((await runPlan(generatePlan(seed, engine, "lagging"))).violation).toBeNull();
   });
 

@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 
 import { generatePlan } from "../../../tools/sweep/index.js";
 import { inspectorHtml, lessonNames, planOfLesson, readLesson, recordPlan } from "../../../tools/visualizer/index.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
 import { choose, forkByCrash, hashOf, playPage, put, server, stepTo, time } from "./stage.js";
@@ -124,7 +125,7 @@ test("the space bar pauses after a click on a button, and presses a button that 
   await expect.poll(() => hashOf(page)).toContain("seed=3");
 });
 
-test.each(["raft", "paxos"])("a new candidate has its own vote (%s)", async (engine) => {
+testVariants(["raft", "paxos"])("a new candidate has its own vote (%s)", async (engine) => {
   const { page } = await chromium.open(html, `#servers=3&seed=1&engine=${engine}&ms=0`);
   await server(page, /^S0, /).waitFor();
   await stepTo(page, /asks for votes/);

@@ -4,6 +4,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
 import { inspectorHtml, readLesson, recordPlan } from "../../../tools/visualizer/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
+import { testVariants } from "../../harness/runner/variants.js";
 import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
 import { choose, narration, playPage, rewind, server, slowly, stepTo, time } from "./stage.js";
@@ -122,7 +123,7 @@ describe("the live visualizer", () => {
     expect(await page.locator("dialog[open]").count()).toBe(0);
   });
 
-  test.each(["raft", "paxos"])("a server joins as a learner, is promoted, and is removed (%s)", async (engine) => {
+  testVariants(["raft", "paxos"])("a server joins as a learner, is promoted, and is removed (%s)", async (engine) => {
     const { page, errors } = await chromium.open(html, `#servers=5&members=3&seed=1&engine=${engine}&ms=3000`);
     await server(page, /leader/).waitFor();
     await slowly(page);

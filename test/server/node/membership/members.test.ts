@@ -1,8 +1,8 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
-import { DEFAULT_ENGINE, ENGINE_NAMES } from "../../../../server/config/settings.js";
+import { DEFAULT_ENGINE, ENGINE_NAMES, type EngineName } from "../../../../server/config/settings.js";
 import { Exit } from "../../../../tools/cli/outside.js";
 import type { Program } from "../../../../tools/launcher/index.js";
 import { addresses } from "../../../harness/process/nodes.js";
@@ -10,6 +10,7 @@ import { Operator, STEP_MS } from "../../../harness/process/operator.js";
 import { FEW_HEARTBEATS, ProcessCluster } from "../../../harness/process/process-cluster.js";
 import { SteadyClient } from "../../../harness/process/steady-client.js";
 import { byDepth } from "../../../harness/runner/depth.js";
+import { testVariants } from "../../../harness/runner/variants.js";
 import { until, within } from "../../../harness/waiting.js";
 
 const MACHINES = 9;
@@ -87,31 +88,30 @@ async function changeOneMachine(cluster: ProcessCluster, client: SteadyClient): 
   await client.finish(other);
 }
 
-const STORIES = [
-  ...ENGINE_NAMES.map((engine) => ["every", engine, changeEveryMachine] as const),
-  ["one", DEFAULT_ENGINE, changeOneMachine] as const,
-];
+async function withSteadyClient(engine: EngineName, change: typeof changeOneMachine): Promise<void> {
+  const nodes = await addresses(MACHINES);
+  const cluster = new ProcessCluster({
+    links: { nodes, addressesFor: (id) => nodes.filter((node) => node.id === id) },
+    settings: { ...FEW_HEARTBEATS, engine, maxRaftState: MAX_RAFT_STATE },
+  });
+  await cluster.start(1);
+  await cluster.terminate(1);
+  await cluster.start(1, "--join", "--nodes", cluster.listOf(1, 2));
+  const client = new SteadyClient(cluster.addressOf(1));
+  try {
+    const story = change(cluster, client);
+    await within(LIMIT_MS, "the whole story", Promise.race([story, cluster.broken, client.failed]));
+    await cluster.stop();
+  } catch (error) {
+    if (error instanceof Error) error.message += `\nafter ${client.appended} appends; ${cluster.keep()}`;
+    throw error;
+  }
+}
 
-test.each(STORIES)(
-  "a client with one address keeps its appends, watch and lock while %s machine is replaced (%s)",
-  { timeout: LIMIT_MS + STEP_MS },
-  async (_, engine, change) => {
-    const nodes = await addresses(MACHINES);
-    const cluster = new ProcessCluster({
-      links: { nodes, addressesFor: (id) => nodes.filter((node) => node.id === id) },
-      settings: { ...FEW_HEARTBEATS, engine, maxRaftState: MAX_RAFT_STATE },
-    });
-    await cluster.start(1);
-    await cluster.terminate(1);
-    await cluster.start(1, "--join", "--nodes", cluster.listOf(1, 2));
-    const client = new SteadyClient(cluster.addressOf(1));
-    try {
-      const story = change(cluster, client);
-      await within(LIMIT_MS, "the whole story", Promise.race([story, cluster.broken, client.failed]));
-      await cluster.stop();
-    } catch (error) {
-      if (error instanceof Error) error.message += `\nafter ${client.appended} appends; ${cluster.keep()}`;
-      throw error;
-    }
-  },
-);
+describe("a client with one address keeps its appends, watch and lock", { timeout: LIMIT_MS + STEP_MS }, () => {
+  testVariants(ENGINE_NAMES)("while every machine is replaced (%s)", (engine) =>
+    withSteadyClient(engine, changeEveryMachine),
+  );
+
+  test("while one machine is replaced", () => withSteadyClient(DEFAULT_ENGINE, changeOneMachine));
+});

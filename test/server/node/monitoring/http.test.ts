@@ -6,6 +6,7 @@ import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { connect, type KvNode, type NodeStatus } from "../../../../server/index.js";
 import type { Sample } from "../../../../server/protocol/status.js";
 import { TestNodes } from "../../../harness/process/nodes.js";
+import { testVariants } from "../../../harness/runner/variants.js";
 import { blockingDisk } from "../../blocking-disk.js";
 
 async function get(node: KvNode, path: string, method = "GET"): Promise<{ status: number; text: string }> {
@@ -14,7 +15,7 @@ async function get(node: KvNode, path: string, method = "GET"): Promise<{ status
   return { status: response.status, text: await response.text() };
 }
 
-test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (engine) => {
+testVariants(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (engine) => {
   const nodes = await TestNodes.prepare(3, { engine, httpPort: 0, disk: blockingDisk });
   const lonely = await nodes.start(1);
   for (const path of ["/healthz", "/livez"]) expect(await get(lonely, path)).toEqual({ status: 200, text: "ok\n" });

@@ -2,9 +2,10 @@
 
 import { expect, test } from "vitest";
 
+import { testVariants } from "../../../harness/runner/variants.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 
-test.each(["raft", "paxos"] as const)("clients of one address outlive every node that they knew, on %s", (engine) =>
+testVariants(["raft", "paxos"] as const)("clients of one address outlive every node that they knew, on %s", (engine) =>
   withNodes(
     async (cluster) => {
       await cluster.startAll();

@@ -1,7 +1,8 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
+import { describeVariants } from "../../../harness/runner/variants.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 
 test("the size limit of a node's own client does not depend on which node leads", () =>
@@ -18,7 +19,7 @@ test("the size limit of a node's own client does not depend on which node leads"
     { settings: { limits: { maxClientFrameBytes: 10_000, maxFrameBytes: 20_000 } } },
   ));
 
-describe.each(["raft", "paxos"] as const)(
+describeVariants(["raft", "paxos"] as const)(
   "a request fits into a message, but its log entry does not (%s)",
   (engine) => {
     test("only that request fails, and the group continues", () =>

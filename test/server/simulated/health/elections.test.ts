@@ -2,9 +2,10 @@
 
 // The log and the metrics say why each election began, and count only real changes of the leader.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { silentLogger } from "../../../../transport/index.js";
+import { describeVariants, pinned } from "../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
 /** Returns the reasons that the nodes have counted, one for each election. */
@@ -18,7 +19,7 @@ async function leaderChanges(node): Promise<number> {
   return Number(/^kvraft_leader_changes_total\{group="kv"\} (\d+)/m.exec(await node.metrics())![1]);
 }
 
-describe.each(["raft", "paxos"] as const)("%s", (engine) => {
+describeVariants(["raft", "paxos"] as const)("%s", (engine) => {
   /** `tell` gets the leader's id, and the reasons that have been logged since the cluster settled. */
   function story(tell) {
     const logged: string[] = [];
@@ -40,7 +41,7 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
     ["leader_crashed", (cluster, id) => cluster.crash(id)],
     ["timeout", (cluster, id) => cluster.crash(id, true)],
     ["transfer", (cluster, id) => cluster.node(id).transferLeadership("kv")],
-  ])("an election has the reason %s", (reason, depose) =>
+  ])("an election has the reason %s", pinned("paxos"), (reason, depose) =>
     story(async (cluster, id, logged) => {
       const followers = cluster.running.filter((node) => node.id !== id);
       const before = await countedReasons(followers);

@@ -10,6 +10,7 @@ import { checkReadiness, stopVerdict } from "../../../../server/health/readiness
 import { allGroups, notReady, type Sample } from "../../../../server/protocol/status.js";
 import { describeMembers } from "../../../../tools/cli/cluster/member.js";
 import { Diagnoser } from "../../../../tools/cli/cluster/status-report.js";
+import { testVariants } from "../../../harness/runner/variants.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { Pool } from "../../../harness/sim/pool.js";
 
@@ -242,7 +243,7 @@ test("the number of spare voters holds for the next steps of a change", () =>
   }));
 
 describe.each(Object.entries(SITUATIONS))("%s", (_, situation) => {
-  test.each(ENGINE_NAMES)("all statements agree (%s)", (engine) =>
+  testVariants(ENGINE_NAMES)("all statements agree (%s)", (engine) =>
     inSituation(situation, engine, (pool, client) => expectAgreement(situation, pool, client)),
   );
 

@@ -3,7 +3,7 @@
 // The members that the reports name while there is no leader. A restarted Raft node knows of no commit beyond its
 // snapshot, so its committed members can be those from before a change.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { findingsOf } from "../../../../server/health/findings.js";
@@ -12,6 +12,7 @@ import { healthOf } from "../../../../server/health/health.js";
 import { progressOf } from "../../../../server/health/member-overview.js";
 import { stopVerdict } from "../../../../server/health/readiness.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
+import { describeVariants, pinned } from "../../../harness/runner/variants.js";
 import { failure, shardedStory, SHARDS, type ShardedNodes } from "../../../harness/sim/sharded-nodes.js";
 import { story } from "../node/joining/join-story.js";
 
@@ -26,7 +27,7 @@ async function askOnly(net: NodeCluster, id: number) {
   return net.connect({ nodes: [net.addressOf(id)] });
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const options = { settings: { engine } };
 
   test(
@@ -100,6 +101,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
   test(
     "a step that only the leader has stored counts with Raft alone, and never as progress",
+    pinned("raft"),
     story(async (net) => {
       const { id } = await net.leader();
       const { raft } = net.node(id).groupOf("kv");

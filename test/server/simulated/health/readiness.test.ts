@@ -1,11 +1,12 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { notReady } from "../../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { seedsOf } from "../../../harness/runner/depth.js";
+import { describeVariants } from "../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
 test("a client that knows only some nodes asks the others too", () =>
@@ -63,7 +64,7 @@ const BEHIND = "group kv has not caught up with its leader";
 const untilReady = (cluster: NodeCluster) =>
   cluster.until(() => cluster.running.every((node) => notReady(node.status()).length === 0));
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a node that is still copying data is not ready, and no other node can be stopped", () =>
     withNodes(
       async (cluster) => {
@@ -135,7 +136,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     ));
 });
 
-describe.each(ENGINE_NAMES)("a rolling restart of %s", (engine) => {
+describeVariants(ENGINE_NAMES)("a rolling restart of %s", (engine) => {
   test.each([500, 2000])("waits out no reconnect backoff if each node is down for %i ms", (downMs) =>
     withNodes(
       async (cluster) => {

@@ -4,6 +4,7 @@
 import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
+import { testVariants } from "../../../harness/runner/variants.js";
 import { LONG, withCluster } from "../slow-cluster.js";
 
 function pauseAll({ cluster, clock }, ms) {
@@ -13,7 +14,7 @@ function pauseAll({ cluster, clock }, ms) {
   }
 }
 
-test.for(ENGINE_NAMES)("%s: members.list waits for paused nodes as long as its caller does", (engine) =>
+testVariants(ENGINE_NAMES)("%s: members.list waits for paused nodes as long as its caller does", (engine) =>
   withCluster({ settings: { engine } }, async (world) => {
     const list = () => world.client.members.list({ timeoutMs: 30_000 });
     for (const ms of [4000, 20_000]) {

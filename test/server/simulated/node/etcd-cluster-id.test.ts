@@ -1,13 +1,14 @@
 // @module-tag slow
 // The cluster id in the responses of the etcd port (server/node/ports/etcd-port.ts).
 
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { clusterIdOf } from "../../../../etcd/cluster.js";
 import type { Services } from "../../../../etcd/rpc.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { SystemState } from "../../../../server/system-group/system-state.js";
 import { CLUSTER_VERSION } from "../../../../service/internal.js";
+import { describeVariants } from "../../../harness/runner/variants.js";
 import { socketlessEtcd } from "../../../harness/sim/etcd-ports.js";
 import { put, range } from "../../../harness/sim/etcd-requests.js";
 import { callOf } from "../../../harness/sim/etcd-story.js";
@@ -31,7 +32,7 @@ function sceneOn(net) {
   return { net, pool, ports, start, startAll, idsOn };
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const story = (tell: (scene: ReturnType<typeof sceneOn>) => Promise<void>) => () =>
     withNodes((net) => tell(sceneOn(net)), { nodes: 0, spares: 8, settings: { engine } });
 

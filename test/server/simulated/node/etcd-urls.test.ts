@@ -6,6 +6,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { Identity } from "../../../../server/node/identity/identity.js";
 import { silentLogger } from "../../../../transport/index.js";
+import { describeVariants } from "../../../harness/runner/variants.js";
 import { socketlessEtcd } from "../../../harness/sim/etcd-ports.js";
 import { callOf } from "../../../harness/sim/etcd-story.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
@@ -49,7 +50,7 @@ const story =
   () =>
     withNodes(async (cluster) => tell(await sceneOn(cluster)), { spares: 1, settings });
 
-describe.each(ENGINE_NAMES)("with %s, a node that starts before its peers", (engine) => {
+describeVariants(ENGINE_NAMES)("with %s, a node that starts before its peers", (engine) => {
   test(
     "lists their URLs without waiting, also after a second start",
     story(

@@ -27,6 +27,7 @@ import { collect, contentsOf } from "../../../harness/backups.js";
 import { ROOT } from "../../../harness/documents.js";
 import { kvraft } from "../../../harness/process/command-line.js";
 import { addresses, scratch, TestNodes } from "../../../harness/process/nodes.js";
+import { testVariants } from "../../../harness/runner/variants.js";
 
 const OLD = `${ROOT}test/fixtures/0.1`;
 const PIPE = { isTerminal: false };
@@ -43,22 +44,25 @@ const failureOf = (stream: AsyncIterable<Uint8Array>): Promise<string> =>
     ({ code, message }) => `${code} ${message}`,
   );
 
-test.each(ENGINE_NAMES)("a stopped node's snapshot and log are read, and nothing is written (%s)", async (engine) => {
-  const nodes = await TestNodes.start(1, { engine });
-  const node = nodes.node(1);
-  await node.clerk.put("a", "in the snapshot");
-  await node.snapshot("kv");
-  await node.clerk.put("b", "in the log");
-  expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
-  await nodes.stop(1);
-  const before = listing(nodes.dataDir);
-  const file = join(scratch(), "kv.backup");
-  const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
-  expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
-  expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
-  expect(listing(nodes.dataDir)).toEqual(before);
-  expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
-});
+testVariants(ENGINE_NAMES)(
+  "a stopped node's snapshot and log are read, and nothing is written (%s)",
+  async (engine) => {
+    const nodes = await TestNodes.start(1, { engine });
+    const node = nodes.node(1);
+    await node.clerk.put("a", "in the snapshot");
+    await node.snapshot("kv");
+    await node.clerk.put("b", "in the log");
+    expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
+    await nodes.stop(1);
+    const before = listing(nodes.dataDir);
+    const file = join(scratch(), "kv.backup");
+    const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
+    expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
+    expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
+    expect(listing(nodes.dataDir)).toEqual(before);
+    expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
+  },
+);
 
 test.each([false, true])("a restore and a copy mention users only if one was added (%s)", async (hasUser) => {
   const secret = "the secret of the restored users";
@@ -77,7 +81,7 @@ test.each([false, true])("a restore and a copy mention users only if one was add
   expect(warnings).toEqual(hasUser ? [expect.stringContaining("the copy's 1 user ")] : []);
 });
 
-test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine) => {
+testVariants(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine) => {
   const expected = JSON.parse(readFileSync(`${OLD}/${engine}.json`, "utf8")) as Record<
     string,
     { value: string } | null
@@ -88,7 +92,7 @@ test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine
   expect(await failureOf(backupFromDirectory(dir))).toMatch(/^CONFIG .* unknown kind: sum/);
 });
 
-test.each(ENGINE_NAMES)(
+testVariants(ENGINE_NAMES)(
   "the directory of a restored node is read, so a second loss has a way out (%s)",
   async (engine) => {
     await using old = await openStore();

@@ -6,6 +6,7 @@ import { describe, expect, test } from "vitest";
 
 import { PROXY_CLOSINGS, socketsOf, TcpProxy } from "../../../../../sim/internal.js";
 import { seedsOf } from "../../../../harness/runner/depth.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 
 const LOCAL = { conditions: { delayMs: [0.2, 0.4] }, disk: { syncMs: [2, 4] } };
@@ -28,7 +29,7 @@ async function msOf({ runtime: { clock } }, pending): Promise<number> {
   return clock.now() - began;
 }
 
-describe.each(["raft", "paxos"] as const)("%s", (engine) => {
+describeVariants(["raft", "paxos"] as const)("%s", (engine) => {
   const story = (tell, options = {}) =>
     withNodes(
       async (cluster) => {

@@ -2,7 +2,7 @@
 
 // Files that are damaged while their node runs.
 
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { ENGINE_NAMES, VERIFY_INTERVAL_MS } from "../../../../../server/config/settings.js";
 import { SnapshotBlob } from "../../../../../runtime/index.js";
@@ -11,6 +11,7 @@ import { EntryKind } from "../../../../../service/internal.js";
 import { SimDisk, simulate } from "../../../../../sim/index.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import { SEED } from "../../../../harness/runner/depth.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 
@@ -30,7 +31,7 @@ async function takeSnapshot(net: NodeCluster, id: number): Promise<void> {
   await net.until(() => !kvOf(net, id).disk!.isSavingSnapshot);
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a new node gets the right value from an idle leader whose snapshot is damaged", () =>
     withNodes(
       async (net) => {

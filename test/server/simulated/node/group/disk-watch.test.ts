@@ -1,9 +1,10 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { DISK_CHECK_MS, watchDisk } from "../../../../../server/node/group/disk-watch.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, nodeStory, withNodes } from "../../../../harness/sim/node-story.js";
 
 const engines = ["raft", "paxos"] as const;
@@ -47,7 +48,7 @@ test("only time in which the watchdog could poll counts, however long a write ha
   expect(hangs).toBeGreaterThan(0);
 });
 
-describe.each(engines)("a slow disk does not count as hanging (%s)", (engine) => {
+describeVariants(engines)("a slow disk does not count as hanging (%s)", (engine) => {
   test("a sync that takes two seconds, on one node or on all", async () => {
     const { errors, logger } = listener();
     await withNodes(
@@ -88,7 +89,7 @@ describe.each(engines)("a slow disk does not count as hanging (%s)", (engine) =>
   });
 });
 
-describe.each(engines)("leadership (%s)", (engine) => {
+describeVariants(engines)("leadership (%s)", (engine) => {
   const troubles: Record<string, (cluster: NodeCluster, id: number) => () => void> = {
     "a disk that hangs": (cluster, id) => {
       cluster.machine(id).timing.hungUntil = cluster.runtime.clock.now() + 10_000;

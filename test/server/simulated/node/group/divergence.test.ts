@@ -2,7 +2,7 @@
 
 // Replicas whose states differ, although all their files have the right checksums.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { Internal } from "../../../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
@@ -10,6 +10,7 @@ import { notReady } from "../../../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import { CLUSTER_VERSION } from "../../../../../service/versions.js";
 import { corruptItem } from "../../../../harness/corrupt-item.js";
+import { describeVariants, pinned } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 
@@ -62,7 +63,7 @@ const sourcesOf = (net: NodeCluster, id: number) =>
     .filter((name) => name.startsWith("copy-of-"))
     .sort();
 
-describe.each(ENGINE_NAMES)("%s: a copy", (engine) => {
+describeVariants(ENGINE_NAMES)("%s: a copy", (engine) => {
   const settings = { engine };
 
   test("and its wrong source do not outvote the right replica, also after a power loss", () =>
@@ -119,7 +120,7 @@ describe.each(ENGINE_NAMES)("%s: a copy", (engine) => {
     ));
 });
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a leader that differs is found without an operator, and keeps its old files aside", () =>
     withNodes(
       async (net) => {
@@ -161,7 +162,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       { settings: { engine } },
     ));
 
-  test("a node that lags gets no snapshot of a state that is known to be wrong", () =>
+  test("a node that lags gets no snapshot of a state that is known to be wrong", pinned("paxos"), () =>
     withNodes(
       async (net) => {
         const client = await begin(net);
@@ -185,7 +186,8 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         expect(kvOf(net, 2)).toMatchObject({ isCaughtUp: true, snapshotIndex: kvOf(net, 1).snapshotIndex });
       },
       { settings: { engine } },
-    ));
+    ),
+  );
 });
 
 test("without a majority that agrees, the conflict is reported and nothing changes", () => {

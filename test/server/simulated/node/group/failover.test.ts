@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { simulate } from "../../../../../sim/index.js";
 import { NodeCluster, type NodeClusterOptions } from "../../../../../tools/sweep/nodes/index.js";
 import { seedsOf } from "../../../../harness/runner/depth.js";
+import { describeVariants, testVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { track } from "../../../../harness/waiting.js";
 
@@ -19,7 +20,7 @@ async function freezeLeader(cluster: NodeCluster): Promise<number> {
   return (await cluster.leader("kv", others)).id;
 }
 
-describe.each(["raft", "paxos"] as const)("after the leader freezes (%s)", (engine) => {
+describeVariants(["raft", "paxos"] as const)("after the leader freezes (%s)", (engine) => {
   test.each(seedsOf(3))("a client that only watches is not behind a writer, seed %i", (seed) =>
     story(seed, { settings: { engine } }, async (cluster) => {
       const { clock } = cluster.runtime;
@@ -50,7 +51,7 @@ describe.each(["raft", "paxos"] as const)("after the leader freezes (%s)", (engi
     }));
 });
 
-test.each(["raft", "paxos"] as const)("two nodes work without delay while the third is down (%s)", (engine) =>
+testVariants(["raft", "paxos"] as const)("two nodes work without delay while the third is down (%s)", (engine) =>
   withNodes(
     async (cluster) => {
       const { clock } = cluster.runtime;

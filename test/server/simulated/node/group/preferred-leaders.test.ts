@@ -1,6 +1,6 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { readText } from "../../../../../runtime/index.js";
 import { ENGINE_NAMES, nodeSettings } from "../../../../../server/config/settings.js";
@@ -9,11 +9,12 @@ import { healthOf } from "../../../../../server/health/health.js";
 import { simulate } from "../../../../../sim/index.js";
 import { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import { SEED, storedSeed } from "../../../../harness/runner/depth.js";
+import { describeVariants, pinned } from "../../../../harness/runner/variants.js";
 import { beginWithout, kvOf } from "../../../../harness/sim/node-story.js";
 
 const MINUTE_MS = 60_000;
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   /** Node 3 starts last, so that another one leads first. */
   const withPreferences = (lists, tell, seed = SEED) =>
     simulate({ seed, limitMs: 30 * MINUTE_MS }, async (runtime) => {
@@ -60,6 +61,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   // In the stored run on Paxos, a check of the preference meets the transfer of the system group.
   test.each([SEED, storedSeed(681_043_164_335)])(
     "an ordinary user's request for the leader pauses nothing (%#)",
+    pinned("paxos"),
     (seed) =>
       withPreferences(
         [[3], [3], [3]],

@@ -1,10 +1,11 @@
 // @module-tag slow
 // A leader goes away while every disk is slow and is syncing writes.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { seedsOf } from "../../../../harness/runner/depth.js";
+import { describeVariants, pinned } from "../../../../harness/runner/variants.js";
 import { LONG, withCluster } from "../../slow-cluster.js";
 
 /** Takes a lock, and ends the leader under light writes. Returns what that has cost. */
@@ -36,11 +37,11 @@ async function failOver({ cluster, client, clock, leader, others, slowDown }, sy
   return { isContested: campaigns.size > 1, isLockLost: lock.signal.aborted };
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test.each([
     ["crash", 700],
     ["stop", 1100],
-  ])("a %s with syncs of %i ms costs one campaign and no lock", async (end, syncMs) => {
+  ])("a %s with syncs of %i ms costs one campaign and no lock", pinned("raft"), async (end, syncMs) => {
     const runs = [];
     for (const seed of seedsOf(6)) {
       runs.push(await withCluster({ settings: { engine } }, (world) => failOver(world, syncMs, end), seed));

@@ -4,6 +4,7 @@
 import { describe, expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
+import { describeVariants, testVariants } from "../../../../harness/runner/variants.js";
 import { LONG, withCluster } from "../../slow-cluster.js";
 
 async function stallTarget({ cluster, client, clock, others: [target] }, ms) {
@@ -28,7 +29,7 @@ const LAGS = {
   },
 };
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   describe.each([
     ["client", "idle"],
     ["client", "loaded"],
@@ -164,7 +165,7 @@ test("the client waits for a stalled target if the leader gives up at once", () 
     expect(await world.client.transferLeadership(target, LONG)).toBe(target);
   }));
 
-test.for(ENGINE_NAMES)("%s: a node's transfer succeeds although its target stalls over its own vote", (engine) =>
+testVariants(ENGINE_NAMES)("%s: a node's transfer succeeds although its target stalls over its own vote", (engine) =>
   withCluster({ settings: { engine } }, async ({ cluster, client, clock, leader, others: [target] }) => {
     cluster.machine(target).timing.hungUntil = clock.now() + 3000;
     clock.setTimeout(() => void client.clerk.put("k", "missed"), 1500);
@@ -174,7 +175,7 @@ test.for(ENGINE_NAMES)("%s: a node's transfer succeeds although its target stall
   }),
 );
 
-test.for(ENGINE_NAMES)(
+testVariants(ENGINE_NAMES)(
   "%s: a transfer outlasts a leader that loses its quorum while the target restarts",
   async (engine) => {
     for (let downMs = 400; downMs <= 1100; downMs += 100) {
@@ -188,7 +189,7 @@ test.for(ENGINE_NAMES)(
   },
 );
 
-test.for(ENGINE_NAMES)("%s: a node's transfer outlasts the loss of its quorum to a paused target", (engine) =>
+testVariants(ENGINE_NAMES)("%s: a node's transfer outlasts the loss of its quorum to a paused target", (engine) =>
   withCluster({ nodes: 2, settings: { engine } }, async ({ cluster, clock, leader, others: [target] }) => {
     cluster.machine(target).pause();
     clock.setTimeout(() => cluster.machine(target).resume(), 3000);

@@ -2,10 +2,11 @@
 
 // Files that are damaged while their node is stopped.
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES, VERIFY_INTERVAL_MS } from "../../../../../server/config/settings.js";
 import { decode, encode } from "../../../../../server/node/identity/identity-file.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { listener, withNodes } from "../../../../harness/sim/node-story.js";
 import { folderAt, shardedStory } from "../../../../harness/sim/sharded-nodes.js";
 import { expectRepaired, filesOf, fill, HARMS, keptOf, REPAIR } from "../../repairs.js";
@@ -89,7 +90,7 @@ test("every flipped bit in node.json is found, and release 0.2.0 may rewrite the
   expect(decode(rewritten)).toEqual({ ...content, groups: { kv: 8 } });
 });
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a node repairs each kind of damage in turn, and overwrites no file of an earlier repair", () =>
     withNodes(
       async (net) => {

@@ -9,6 +9,7 @@ import { isShardCommand, RepairKind, ShardKind } from "../../../../../shards/pro
 import { resumingScan } from "../../../../../kvraft/client/ranges/resuming-scan.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import { corruptItem } from "../../../../harness/corrupt-item.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 
 const KEY = "bank/account";
@@ -175,10 +176,10 @@ test("no client can send a repair command", () => {
 });
 
 describe("a move", () => {
-  for (const engine of ENGINE_NAMES) {
+  describeVariants(ENGINE_NAMES)("%s", (engine) => {
     for (const wrong of [1, 2]) {
       test(
-        `waits for the repair of node ${wrong} (${engine})`,
+        `waits for the repair of node ${wrong}`,
         story(
           true,
           async ({ net, clerk, move }) => {
@@ -191,7 +192,7 @@ describe("a move", () => {
         ),
       );
     }
-  }
+  });
 
   test(
     "confirms the bytes that were sent, if a value goes bad during the copy",

@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { countKeys } from "../../../../../server/index.js";
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { CLUSTER_VERSION } from "../../../../../service/internal.js";
+import { testVariants } from "../../../../harness/runner/variants.js";
 import { nodeStory, withNodes, writeFile } from "../../../../harness/sim/node-story.js";
 import { directoryOf, logsIn, settled } from "../../node-files.js";
 
@@ -21,7 +22,7 @@ async function cutAt(cluster, id, text) {
   await writeFile(cluster, id, newestLogOf(cluster, id), bytes.subarray(0, bytes.indexOf(text)));
 }
 
-test.each(ENGINE_NAMES)("a node with a cut log outvotes nobody, and can replace its data (%s)", (engine) =>
+testVariants(ENGINE_NAMES)("a node with a cut log outvotes nobody, and can replace its data (%s)", (engine) =>
   withNodes(
     async (cluster) => {
       await cluster.startAll();

@@ -10,6 +10,7 @@ import { healthOf } from "../../../../../server/health/health.js";
 import { notHealthy } from "../../../../../server/protocol/status.js";
 import { SimDisk, simulate } from "../../../../../sim/index.js";
 import { SEED } from "../../../../harness/runner/depth.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, withNodes } from "../../../../harness/sim/node-story.js";
 
 const NOTICE_MS = 2100;
@@ -33,7 +34,7 @@ async function backUp(client) {
   return warnings;
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a leader without its files stops leading and voting, says why, and resumes when they return", () => {
     const { errors, logger } = listener();
     return withNodes(

@@ -3,15 +3,16 @@
 // Machines are reused, so an address can lead to any cluster. All clusters here share their name, their secret and
 // their node ids.
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { SystemState } from "../../../../../server/system-group/system-state.js";
 import { beginWithMajority } from "../../../../harness/old-founders.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 
-describe.each(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
+describeVariants(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
   const story = (tell: (pool: Pool) => Promise<void>) => () =>
     withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 6, settings: { engine } });
 

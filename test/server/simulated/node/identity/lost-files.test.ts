@@ -7,6 +7,7 @@ import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../../../tools/sweep/nodes/index.js";
 import { beginWithMajority } from "../../../../harness/old-founders.js";
 import { byDepth } from "../../../../harness/runner/depth.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, withNodes, writeFile } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 import { directoryOf, logsIn, settled } from "../../node-files.js";
@@ -192,7 +193,7 @@ const MB = 1 << 20;
 /** Logs are long enough for a snapshot and a second file. */
 const LONG: NodeClusterOptions = { settings: { maxRaftState: 13 * MB } };
 
-describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engine) => {
+describeVariants(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engine) => {
   test.each(Object.entries(losses))("%s: it does not start, and no acknowledged write is lost", (_, { lose, isAll }) =>
     withNodes(
       async (cluster) => {

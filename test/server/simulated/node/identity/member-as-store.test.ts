@@ -1,14 +1,15 @@
 // @module-tag slow
 // `openStore` on the directory of a stopped cluster's node 1.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { openStore } from "../../../../../server/index.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 
-describe.each(ENGINE_NAMES)("openStore on a member's directory (%s)", (engine) => {
+describeVariants(ENGINE_NAMES)("openStore on a member's directory (%s)", (engine) => {
   const story = (tell: (pool: Pool) => Promise<void>) =>
     withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 2, settings: { engine } });
 

@@ -1,8 +1,9 @@
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
+import { pinned, testVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, withNodes, writeFile } from "../../../../harness/sim/node-story.js";
 
 const engines = ["raft", "paxos"] as const;
@@ -14,8 +15,9 @@ async function settled(cluster: NodeCluster, revision: number): Promise<void> {
   await cluster.until(() => cluster.running.every(({ id }) => kvOf(cluster, id).store?.revision === revision));
 }
 
-test.each(engines)(
+testVariants(engines)(
   "a follower that has less than it acknowledged is reported, and gets what it lacks (%s)",
+  pinned("paxos"),
   async (engine) => {
     const { errors, logger } = listener();
     await withNodes(
@@ -52,7 +54,7 @@ test.each(engines)(
   },
 );
 
-test.each(engines)(
+testVariants(engines)(
   "a follower that was restarted, or given a copy on purpose, is not reported (%s)",
   async (engine) => {
     const { errors, logger } = listener();

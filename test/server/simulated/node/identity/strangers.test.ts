@@ -8,6 +8,7 @@ import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { Joining } from "../../../../../server/node/joining/joining.js";
 import { Peers } from "../../../../../server/node/peers/peers.js";
 import { SystemState } from "../../../../../server/system-group/system-state.js";
+import { testVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 import { copyToMachines } from "../../../../harness/sim/restores.js";
@@ -238,7 +239,7 @@ test(
   }),
 );
 
-test.each(ENGINE_NAMES)("idle followers take heartbeats as proof of membership, and ask no address (%s)", (engine) =>
+testVariants(ENGINE_NAMES)("idle followers take heartbeats as proof of membership, and ask no address (%s)", (engine) =>
   withNodes(
     async (net) => {
       await net.startAll();

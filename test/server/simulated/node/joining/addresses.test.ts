@@ -1,12 +1,13 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 
-describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
+describeVariants(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
   const story = (tell: (pool: Pool) => Promise<void>) => () =>
     withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 5, settings: { engine } });
 

@@ -3,12 +3,13 @@
 // Each group takes the steps of a replacement at its own pace. If the new node dies meanwhile, the system group may
 // drop the old node while another group cannot. The old node can then no longer confirm the users.
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { MembersBusyError, type MemberList } from "../../../../../consensus/core/index.js";
 import type { KvClient } from "../../../../../server/index.js";
 import { allGroups } from "../../../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
+import { describeVariants, testVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 
 const OLD = 1;
@@ -71,7 +72,7 @@ async function expectService(cluster: NodeCluster, user: KvClient): Promise<void
   expect(cluster.failures).toEqual([]);
 }
 
-describe.each(["raft", "paxos"] as const)("%s: users are served although the leader's successor dies", (engine) => {
+describeVariants(["raft", "paxos"] as const)("%s: users are served although the leader's successor dies", (engine) => {
   const options = { spares: 1, settings: { engine } };
   const table = ["users", "kv"].flatMap((group) => Object.keys(MOMENTS).map((moment) => [group, moment]));
 
@@ -136,7 +137,7 @@ describe.each(["raft", "paxos"] as const)("%s: users are served although the lea
     }, options));
 });
 
-test.each(["raft", "paxos"] as const)("%s: dropped nodes do not pass the leadership to each other", (engine) =>
+testVariants(["raft", "paxos"] as const)("%s: dropped nodes do not pass the leadership to each other", (engine) =>
   withNodes(
     async (cluster) => {
       await Promise.all([cluster.startAll(), cluster.join(3), cluster.join(NEW)]);

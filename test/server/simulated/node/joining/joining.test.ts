@@ -1,6 +1,6 @@
 // @module-tag slow
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { addressText } from "../../../../../server/config/address-text.js";
 import { NODE_GROUP } from "../../../../../server/config/settings.js";
@@ -13,6 +13,7 @@ import { JOINING_SERVICE } from "../../../../../server/protocol/standing.js";
 import { CLUSTER_VERSION } from "../../../../../service/internal.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import { beginWithMajority } from "../../../../harness/old-founders.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 import { story, untilRemoved } from "./join-story.js";
 
@@ -36,7 +37,7 @@ function untilVoter(cluster: NodeCluster, id: number): Promise<void> {
   });
 }
 
-describe.each(["raft", "paxos"] as const)("%s", (engine) => {
+describeVariants(["raft", "paxos"] as const)("%s", (engine) => {
   const settings = { engine };
 
   test(

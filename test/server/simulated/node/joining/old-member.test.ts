@@ -10,6 +10,7 @@ import { allGroups } from "../../../../../server/protocol/status.js";
 import { CLUSTER_VERSION, TEST_CLUSTER_VERSION } from "../../../../../service/internal.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../../../tools/sweep/nodes/machine.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { runNextRelease } from "../../../../harness/sim/next-release.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 
@@ -54,7 +55,7 @@ async function removeOld(net: NodeCluster): Promise<void> {
   await wait(net);
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const story = (nodes: number, tell: (net: NodeCluster) => Promise<void>) => () =>
     withNodes(
       async (net) => {

@@ -4,6 +4,7 @@ import { describe, expect, test, vi } from "vitest";
 
 import type { MembersView } from "../../../../../consensus/index.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
+import { testVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 
 const isReady = ({ connection }: { connection: string }): boolean => connection === "ready";
@@ -59,7 +60,7 @@ const story = (engine: "raft" | "paxos", nodes: number, tell: (cluster: NodeClus
     { nodes, spares: 1, settings: { engine } },
   );
 
-test.each(["raft", "paxos"] as const)(
+testVariants(["raft", "paxos"] as const)(
   "%s: a leader that the system group has dropped still learns of a later change",
   (engine) =>
     withNodes(

@@ -2,16 +2,17 @@
 
 // Old nodes that return after a restore refuse to serve, and a copy never stops a live cluster.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { quietConditions } from "../../../../../sim/net/conditions.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { Pool } from "../../../../harness/sim/pool.js";
 
 const REFUSAL = { code: "CLUSTER_RESTORED", message: expect.stringMatching(/--from-dir \/data\/node-\d.*--join/) };
 const LIMIT = { timeoutMs: 20_000 };
 
-describe.each(["raft", "paxos"] as const)("%s", (engine) => {
+describeVariants(["raft", "paxos"] as const)("%s", (engine) => {
   const story =
     (tell: (pool: Pool, backup: Uint8Array[]) => Promise<void>, ids = [1, 2, 3]) =>
     () =>

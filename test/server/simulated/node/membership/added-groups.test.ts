@@ -1,11 +1,12 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import type { KvClient, KvNode } from "../../../../../server/index.js";
 import { allGroups } from "../../../../../server/protocol/status.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../../../tools/sweep/nodes/machine.js";
+import { describeVariants, pinned } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 import { collect, restoreInto } from "../../../../harness/sim/restores.js";
 
@@ -48,7 +49,7 @@ const storyOn =
       },
     );
 
-describe.each(["raft", "paxos"] as const)("%s", (engine) => {
+describeVariants(["raft", "paxos"] as const)("%s", (engine) => {
   const story = storyOn(engine);
 
   test(
@@ -71,6 +72,7 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
 
   test(
     "first members that were removed while they were down begin no second history of an added group",
+    pinned("raft"),
     story(async (cluster, { members }) => {
       await Promise.all([cluster.join(4), cluster.join(5)]);
       cluster.crash(1);

@@ -1,11 +1,12 @@
 // @module-tag slow
 
-import { describe, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import type { KvClient, MemberProgress } from "../../../../../server/index.js";
 import { CLUSTER_VERSION, TEST_CLUSTER_VERSION } from "../../../../../service/internal.js";
 import { describe as describeStatus } from "../../../../../tools/cli/cluster/status-table.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../../../tools/sweep/nodes/index.js";
+import { describeVariants, pinned } from "../../../../harness/runner/variants.js";
 import { runNextRelease } from "../../../../harness/sim/next-release.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 
@@ -35,7 +36,7 @@ const refusalOf = (call: Promise<unknown>): Promise<string> =>
     ({ code, message }: Error & { code: string }) => `${code}: ${message}`,
   );
 
-describe.each(ENGINES)("%s", (engine) => {
+describeVariants(ENGINES)("%s", (engine) => {
   const settings = { engine };
 
   test("a node that was removed while it was down says so after each restart", () =>
@@ -56,41 +57,45 @@ describe.each(ENGINES)("%s", (engine) => {
       { settings },
     ));
 
-  test("a client with one address notices nothing while the cluster grows, is replaced and shrinks", () =>
-    story(
-      async (cluster, client) => {
-        const finish = await startLoad(cluster, client);
-        const { members } = client;
-        for (const id of [2, 3, 4, 5]) {
-          await cluster.join(id);
-          await members.add(cluster.addressOf(id));
-        }
-        expect(await members.list()).toMatchObject({ generation: 4, isChanging: false, failuresTolerated: 2 });
+  test(
+    "a client with one address notices nothing while the cluster grows, is replaced and shrinks",
+    pinned("raft"),
+    () =>
+      story(
+        async (cluster, client) => {
+          const finish = await startLoad(cluster, client);
+          const { members } = client;
+          for (const id of [2, 3, 4, 5]) {
+            await cluster.join(id);
+            await members.add(cluster.addressOf(id));
+          }
+          expect(await members.list()).toMatchObject({ generation: 4, isChanging: false, failuresTolerated: 2 });
 
-        // The leader dies right after it has accepted the change.
-        await cluster.join(6);
-        const replacing = members.replace(1, cluster.addressOf(6));
-        await cluster.until(() => cluster.node(2).status().desired?.generation === 5);
-        cluster.crash(1, true);
-        await replacing;
+          // The leader dies right after it has accepted the change.
+          await cluster.join(6);
+          const replacing = members.replace(1, cluster.addressOf(6));
+          await cluster.until(() => cluster.node(2).status().desired?.generation === 5);
+          cluster.crash(1, true);
+          await replacing;
 
-        cluster.crash(2);
-        await cluster.join(2, { dataDir: "/new" }, [3]);
-        await members.replace(2);
+          cluster.crash(2);
+          await cluster.join(2, { dataDir: "/new" }, [3]);
+          await members.replace(2);
 
-        // With Raft and this seed, the system group drops the leader of the other groups before that has applied the
-        // change.
-        const leader = (await cluster.leader("kv", [2, 3, 4, 5, 6])).id;
-        const removed = [leader, leader === 3 ? 4 : 3];
-        await Promise.all(removed.map((id) => members.remove(id)));
-        await cluster.until(() => removed.every((id) => cluster.node(id).status().isRemoved));
-        const left = [2, 3, 4, 5, 6].filter((id) => !removed.includes(id));
-        expect(await rolesOf(client)).toBe(left.map((id) => `${id} voter`).join(", "));
-        await finish();
-        expect(cluster.failures).toEqual([]);
-      },
-      { nodes: 1, spares: 5, settings: { ...settings, groups: ["kv", "other"], maxRaftState: 2000 } },
-    ));
+          // With Raft and this seed, the system group drops the leader of the other groups before that has applied the
+          // change.
+          const leader = (await cluster.leader("kv", [2, 3, 4, 5, 6])).id;
+          const removed = [leader, leader === 3 ? 4 : 3];
+          await Promise.all(removed.map((id) => members.remove(id)));
+          await cluster.until(() => removed.every((id) => cluster.node(id).status().isRemoved));
+          const left = [2, 3, 4, 5, 6].filter((id) => !removed.includes(id));
+          expect(await rolesOf(client)).toBe(left.map((id) => `${id} voter`).join(", "));
+          await finish();
+          expect(cluster.failures).toEqual([]);
+        },
+        { nodes: 1, spares: 5, settings: { ...settings, groups: ["kv", "other"], maxRaftState: 2000 } },
+      ),
+  );
 });
 
 test("a node that lacks the cluster's version is refused", () => {

@@ -7,6 +7,7 @@ import { oldLimitWarnings, smallNodeWarnings } from "../../../../../server/healt
 import { Peers } from "../../../../../server/node/peers/peers.js";
 import type { StoreStatus } from "../../../../../server/protocol/status.js";
 import type { NodeCluster, NodeSettings } from "../../../../../tools/sweep/nodes/index.js";
+import { testVariants } from "../../../../harness/runner/variants.js";
 import { withNodes } from "../../../../harness/sim/node-story.js";
 
 /** Each node is named by the state that it holds. A heap this small holds a twelfth of its size. */
@@ -42,7 +43,7 @@ async function fill(cluster: NodeCluster, count: number): Promise<void> {
   await cluster.runtime.clock.sleep(500);
 }
 
-test.each(["raft", "paxos"] as const)("%s: the store is full at what the leader and a majority hold", (engine) =>
+testVariants(["raft", "paxos"] as const)("%s: the store is full at what the leader and a majority hold", (engine) =>
   withNodes(
     async (cluster) => {
       await restart(cluster, [LARGE, SMALL, MEDIUM]);

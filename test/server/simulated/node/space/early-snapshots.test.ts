@@ -13,6 +13,7 @@ import { simulate } from "../../../../../sim/index.js";
 import { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../../../transport/index.js";
 import { byDepth, SEED } from "../../../../harness/runner/depth.js";
+import { testVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 import { forSeeds } from "../../../../harness/sim/seeds.js";
 
@@ -32,32 +33,34 @@ function snapshotsOf(net: NodeCluster, id: number) {
   return snapshots;
 }
 
-test.each(ENGINE_NAMES)("%s: a follower catches up from the log past an early snapshot, and then all rest", (engine) =>
-  withNodes(
-    async (net) => {
-      await net.startAll();
-      const { clerk } = net.connect();
-      await clerk.put("first", "");
-      await net.runtime.clock.sleep(3000);
-      const leader = (await net.leader()).id;
-      const follower = (leader % 3) + 1;
-      const ofLeader = snapshotsOf(net, leader);
-      net.crash(follower);
-      await write(clerk);
-      await net.until(() => ofLeader.length > 0);
-      await net.start(follower);
-      const ofFollower = snapshotsOf(net, follower);
-      await net.runtime.clock.sleep(30_000);
-      expect([...ofLeader, ...ofFollower]).toMatchObject([{ isInstalled: false }, { isInstalled: false }]);
-      expect(kvOf(net, follower).store!.revision).toBe(WRITES + 1);
-      // A start reads every segment, also one that the snapshot covers.
-      expect(kvOf(net, leader).disk!.logBytes).toBeLessThan(200_000);
-      for (const id of net.ids) net.crash(id);
-      await net.startAll();
-      expect(await clerk.get("n0")).toBe(`${WRITES / 100}`);
-    },
-    { settings: { ...SHORT_HISTORY, engine } },
-  ),
+testVariants(ENGINE_NAMES)(
+  "%s: a follower catches up from the log past an early snapshot, and then all rest",
+  (engine) =>
+    withNodes(
+      async (net) => {
+        await net.startAll();
+        const { clerk } = net.connect();
+        await clerk.put("first", "");
+        await net.runtime.clock.sleep(3000);
+        const leader = (await net.leader()).id;
+        const follower = (leader % 3) + 1;
+        const ofLeader = snapshotsOf(net, leader);
+        net.crash(follower);
+        await write(clerk);
+        await net.until(() => ofLeader.length > 0);
+        await net.start(follower);
+        const ofFollower = snapshotsOf(net, follower);
+        await net.runtime.clock.sleep(30_000);
+        expect([...ofLeader, ...ofFollower]).toMatchObject([{ isInstalled: false }, { isInstalled: false }]);
+        expect(kvOf(net, follower).store!.revision).toBe(WRITES + 1);
+        // A start reads every segment, also one that the snapshot covers.
+        expect(kvOf(net, leader).disk!.logBytes).toBeLessThan(200_000);
+        for (const id of net.ids) net.crash(id);
+        await net.startAll();
+        expect(await clerk.get("n0")).toBe(`${WRITES / 100}`);
+      },
+      { settings: { ...SHORT_HISTORY, engine } },
+    ),
 );
 
 /** Crashes a node within `maxDelayMs` of the start of its early snapshot, `count` times in all, and restarts it. */
@@ -83,7 +86,7 @@ async function crashDuringSnapshots(net: NodeCluster, count: number, maxDelayMs:
   await Promise.all(net.ids.map(crashRepeatedly));
 }
 
-test.each(ENGINE_NAMES.flatMap((engine) => [1, 3].map((nodes) => ({ engine, nodes }))))(
+testVariants(ENGINE_NAMES.flatMap((engine) => [1, 3].map((nodes) => ({ engine, nodes }))))(
   "pipelined writes apply once and in order if nodes crash during early snapshots ($engine, nodes: $nodes)",
   ({ engine, nodes }) =>
     forSeeds(byDepth(1, 10), async (runtime) => {

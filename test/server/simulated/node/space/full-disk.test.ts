@@ -1,12 +1,13 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { openQueue } from "../../../../../queue/index.js";
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { findingsOf } from "../../../../../server/health/findings.js";
 import { healthOf } from "../../../../../server/health/health.js";
 import { notReady } from "../../../../../server/protocol/status.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, listener, withNodes } from "../../../../harness/sim/node-story.js";
 import { folderAt, shardedStory } from "../../../../harness/sim/sharded-nodes.js";
 import { CAPACITY, fillUp, limit, overwrite, putUntilRefused, untilAll, VALUE } from "../../filling.js";
@@ -143,7 +144,7 @@ test.each(["kv", "reserve"])("on a large disk, the reserve follows the state of 
   ),
 );
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   test("a leader whose disk alone is full hands over, and returns by itself once the state fits again", () =>
     withNodes(
       async (net) => {

@@ -6,11 +6,12 @@ import { expect, test } from "vitest";
 
 import { isPaged, type ServerLog } from "../../../../../consensus/index.js";
 import type { Clerk } from "../../../../../kvraft/index.js";
-import type { EngineName } from "../../../../../server/config/settings.js";
+import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { CLUSTER_VERSION } from "../../../../../service/versions.js";
 import { type StoredSnapshot, type StoredState, withWrite } from "../../../../../storage/index.js";
 import type { NodeCluster, NodeSettings } from "../../../../../tools/sweep/nodes/index.js";
 import { corruptItem } from "../../../../harness/corrupt-item.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 import { track } from "../../../../harness/waiting.js";
 
@@ -99,7 +100,7 @@ async function lettersOn(net: NodeCluster, id: number): Promise<string> {
   return [...new Set(entries.map(({ value }) => value).join(""))].join("");
 }
 
-function testLargeLogs(engine: EngineName): void {
+describeVariants(ENGINE_NAMES)("%s", (engine) => {
   const story =
     (tell: (net: NodeCluster) => Promise<void>, settings: NodeSettings = {}) =>
     () =>
@@ -253,9 +254,7 @@ function testLargeLogs(engine: EngineName): void {
       await net.until(() => !hasTemporary());
     }),
   );
-}
-
-testLargeLogs("raft");
+});
 
 test.each(["directly", "through another node"])("a snapshot that is asked for %s may take its whole timeout", (way) =>
   withNodes(async (net) => {
@@ -274,5 +273,3 @@ test.each(["directly", "through another node"])("a snapshot that is asked for %s
     expect((await taking).groups["kv"]!.snapshotIndex).toBeGreaterThan(0);
   }),
 );
-
-testLargeLogs("paxos");

@@ -2,7 +2,7 @@
 
 // A full store still grants locks and leases and runs jobs, from a reserve that no other write can use.
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 import { OpKind } from "../../../../../kvraft/commands.js";
 import { StepKind } from "../../../../../kvraft/etcd-commands.js";
@@ -11,6 +11,7 @@ import { reserveShareOf } from "../../../../../kvraft/server/reserve-shares.js";
 import { ENGINE_NAMES } from "../../../../../server/config/settings.js";
 import { simulate } from "../../../../../sim/index.js";
 import { SEED, seedsOf } from "../../../../harness/runner/depth.js";
+import { describeVariants } from "../../../../harness/runner/variants.js";
 import { oneServer } from "../../../../harness/sim/distant-clerks.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 import { shardedStory } from "../../../../harness/sim/sharded-nodes.js";
@@ -50,7 +51,7 @@ async function expectReserve(clerk, folders = ["events"]): Promise<void> {
   await clerk.put(`${folders[0]}/more`, "");
 }
 
-describe.each(ENGINE_NAMES)("with %s", (engine) => {
+describeVariants(ENGINE_NAMES)("with %s", (engine) => {
   test.each([
     ["keys", { maxKeys: 30 }],
     ["bytes", { maxStateBytes: 30_000 }],

@@ -14,6 +14,7 @@ import { simulate } from "../../../../../sim/index.js";
 import type { NodeCluster } from "../../../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../../../tools/sweep/nodes/machine.js";
 import { SEED } from "../../../../harness/runner/depth.js";
+import { testVariants } from "../../../../harness/runner/variants.js";
 import { kvOf, withNodes } from "../../../../harness/sim/node-story.js";
 import { folderAt, ShardedNodes } from "../../../../harness/sim/sharded-nodes.js";
 import { limit } from "../../filling.js";
@@ -61,7 +62,7 @@ async function expectShrunkAndQuiet(net: NodeCluster, ids = net.ids): Promise<vo
 }
 
 describe("an idle node shrinks its files, and then writes nothing more", () => {
-  test.each(ENGINE_NAMES)("as a leader or a follower of %s", (engine) =>
+  testVariants(ENGINE_NAMES)("as a leader or a follower of %s", (engine) =>
     withFullNodes(3, { engine }, async (net, clerk) => {
       await clerk.deleteRange("cache/");
       await expectShrunkAndQuiet(net);
