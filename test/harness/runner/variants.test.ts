@@ -10,7 +10,7 @@ import { pick } from "./pick.js";
 
 describe("the pick", () => {
   const RELEASES = ["a", "b", "c", "d", "e", "f"];
-  const pickOf = (seed, name, variants) => pick(seed, variants, (variant) => `${name} ${variant}`);
+  const pickOf = (seed, name, variants: string[]) => pick(seed, variants, (variant) => `${name} ${variant}`);
 
   test("takes one variant of a small matrix, and two of a large one", () => {
     const counts = [0, 1, 2, 4, 5, 6].map((size) => pickOf(1, "test", RELEASES.slice(0, size)).length);

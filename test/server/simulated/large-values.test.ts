@@ -84,8 +84,9 @@ testVariants(ENGINE_NAMES)(
         // After a power loss on all nodes, the values come from the disks.
         for (const each of cluster.ids) cluster.crash(each, /* power */ true);
         await cluster.startAll();
-        for (const [n, digest] of expected.entries())
+        for (const [n, digest] of expected.entries()) {
           expect(digestOf((await clerk.entry(`k/${n}`))?.value)).toBe(digest);
+        }
         expect(cluster.failures).toEqual([]);
         // server/config/state-limits.ts reserves the memory of this many pools.
         expect(pools.size).toBe(2);
