@@ -4,7 +4,8 @@
 // A session's *origin* is the revision at which this store loaded it, or first saved it. The libraries copy the loaded
 // data into an object of their own, `request.session`, and the origin has to follow:
 //
-// - express-session copies in the store's `createSession`.
+// - express-session copies in the store's `createSession`. A program may then replace `request.session` with a copy or
+//   a Proxy, so the request has the origin too, until the store's `generate` gives it a new session.
 // - @fastify/session copies the loaded cookie's `toJSON()` into options that its session keeps under a symbol.
 // - Other programs pass plain data. It has an origin if it is loaded data, or holds an object from such data.
 //
@@ -25,12 +26,12 @@ interface Trace {
 
 /** What the libraries add to the data of a `request.session`. */
 interface RequestSession extends StoredSession {
-  readonly req?: { readonly session?: unknown; readonly sessionStore?: ExpressStore };
+  readonly req?: { readonly sessionStore?: ExpressStore };
   isPersisted?(): boolean;
 }
 
 interface ExpressStore {
-  createSession?: (this: unknown, request: unknown, data: StoredSession) => StoredSession;
+  createSession?: (this: unknown, request: object, data: StoredSession) => StoredSession;
 }
 
 const TRACE = Symbol("origin");
@@ -58,6 +59,21 @@ function hasSessionCookie(session: StoredSession): boolean {
   return isObject(session) && isObject(session.cookie) && "originalMaxAge" in session.cookie;
 }
 
+/** express-session assigns `generate` to its store, so only a setter can wrap it. */
+function forgetTraceAtGenerate(prototype: ExpressStore): void {
+  type Generate = (this: unknown, request: object) => void;
+  let generate: Generate | undefined;
+  Object.defineProperty(prototype, "generate", {
+    get: () => generate,
+    set(given: Generate) {
+      generate = function (request) {
+        traces.delete(request);
+        given.call(this, request);
+      };
+    },
+  });
+}
+
 export class SessionOrigins {
   /** Undefined under any other library than express-session. */
   readonly #createSession: ExpressStore["createSession"];
@@ -66,11 +82,13 @@ export class SessionOrigins {
   constructor(prototype: ExpressStore) {
     const inherited = prototype.createSession;
     if (inherited === undefined) return;
+    forgetTraceAtGenerate(prototype);
     this.#createSession = prototype.createSession = function (request, data) {
       // A wrapper of `get` may have copied the data.
       const trace = traces.get(data) ?? traces.get(data.cookie) ?? "unknown";
       const session = inherited.call(this, request, data);
       traces.set(session.cookie, trace);
+      traces.set(request, trace);
       // Unlike an entry in `traces`, a property also shows through a Proxy of the session. A copy does not take it.
       return Object.defineProperty(session, TRACE, { value: trace, configurable: true });
     };
@@ -90,14 +108,16 @@ export class SessionOrigins {
   }
 
   /** Records the first save of a new session. If that fails, the session is still new. */
-  noteFirstSave(id: string, session: StoredSession, saving: Promise<number>): void {
+  noteFirstSave(id: string, session: RequestSession, saving: Promise<number>): void {
     // A program may save the same plain data again on purpose, as a test does.
     if (!belongsToRequest(session)) return;
+    const holders = [session, session.req].filter(isObject);
     const revision = saving.catch(() => {
-      traces.delete(session);
+      for (const holder of holders) if (traces.get(holder) === trace) traces.delete(holder);
       return 0;
     });
-    traces.set(session, { id, revision });
+    const trace: Trace = { id, revision };
+    for (const holder of holders) traces.set(holder, trace);
   }
 
   originOf(id: string, session: StoredSession): Origin {
@@ -107,11 +127,14 @@ export class SessionOrigins {
     return found.filter((trace) => trace !== "unknown").find((trace) => trace.id === id)?.revision ?? "unknown";
   }
 
-  #tracesOf(session: StoredSession): (Trace | "unknown")[] {
+  #tracesOf(session: RequestSession): (Trace | "unknown")[] {
     if (!isObject(session)) return [];
     const own = traces.get(session) ?? (session as Traced)[TRACE];
     if (own !== undefined) return [own];
     if (!belongsToRequest(session)) return Object.values(session).flatMap((part) => traces.get(part) ?? []);
+
+    const ofRequest = session.req && traces.get(session.req);
+    if (ofRequest) return [ofRequest];
 
     const hidden = Object.getOwnPropertySymbols(session).map((name): unknown => Reflect.get(session, name));
     return hidden.filter(isObject).flatMap((options) => (options as Traced)[TRACE] ?? []);
@@ -121,8 +144,7 @@ export class SessionOrigins {
   #isNew(session: RequestSession): boolean {
     if (!belongsToRequest(session)) return false;
     if (this.#createSession === undefined) return session.isPersisted?.() === false;
-    // A wrapper may have built this object from a loaded session. And if the wrapper is the request's store, a loaded
-    // session has not passed our `createSession`.
-    return session.req?.session === session && session.req.sessionStore?.createSession === this.#createSession;
+    // If a wrapper is the request's store, a loaded session has not passed our `createSession`.
+    return session.req?.sessionStore?.createSession === this.#createSession;
   }
 }

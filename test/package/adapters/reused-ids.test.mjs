@@ -141,27 +141,67 @@ describe.each(Object.keys(WRAPPERS))("a wrapper that %s", (name) => {
 });
 
 /** Starts the Express application with a middleware behind that of its sessions. */
-async function startWith(middleware) {
-  const store = sessionStore(expressSession, await open());
+async function startWith(middleware, store) {
+  store ??= sessionStore(expressSession, await open());
   const app = await startExpress({ express, session: (options) => [expressSession(options), middleware] }, store);
   onTestFinished(app[Symbol.dispose]);
   return app;
 }
 
-test("behind a Proxy of request.session, a logout stays and the next login works", async () => {
+/** Each of these returns what a middleware puts in the place of `request.session`. */
+const REPLACEMENTS = {
+  "a Proxy": ({ session }) => new Proxy(session, {}),
+  "a Proxy that binds its methods": ({ session }) =>
+    new Proxy(session, {
+      get: (target, name) => (Object.hasOwn(target, name) ? target[name] : target[name]?.bind?.(target)),
+    }),
+  "a copy": (request) => new expressSession.Session(request, request.session),
+};
+
+describe.each(Object.entries(REPLACEMENTS))("if request.session is replaced with %s", (_, replacementOf) => {
+  test("a logout stays, and the next login works", async () => {
+    const app = await startWith((request, _, next) => {
+      request.session = replacementOf(request);
+      next();
+    });
+    const browser = new Browser();
+    for (const user of ["ada", "bob"]) {
+      await browser.call(app, "login", user);
+      expect(await browser.call(app, "me")).toEqual({ user });
+      const finish = await browser.begin(app, "slowChange");
+      await browser.call(app, "logout");
+      await finish();
+      expect(await browser.call(app, "me")).toEqual({});
+    }
+  });
+
+  test("after its first save, a logout stays", async () => {
+    const store = sessionStore(expressSession, await open());
+    const app = await startWith((request, _, next) => {
+      request.session.user = "ada";
+      request.session.save((error) => {
+        request.session = replacementOf(request);
+        next(error);
+      });
+    }, store);
+    const finish = await new Browser().begin(app, "slowChange");
+    await promisify(store.destroy)(DEVICE);
+    await finish();
+    expect(await promisify(store.length)()).toBe(0);
+  });
+});
+
+test("a request that destroys its session and generates another saves that under the same id", async () => {
   const app = await startWith((request, _, next) => {
-    request.session = new Proxy(request.session, {});
-    next();
+    if (!request.path.startsWith("/login")) return next();
+    request.session.destroy((error) => {
+      request.sessionStore.generate(request);
+      next(error);
+    });
   });
   const browser = new Browser();
-  for (const user of ["ada", "bob"]) {
-    await browser.call(app, "login", user);
-    expect(await browser.call(app, "me")).toEqual({ user });
-    const finish = await browser.begin(app, "slowChange");
-    await browser.call(app, "logout");
-    await finish();
-    expect(await browser.call(app, "me")).toEqual({});
-  }
+  for (const route of ["count", "login"]) await browser.call(app, route, "ada");
+  expect(await browser.call(app, "me")).toEqual({ user: "ada" });
 });
 
 test("a login that regenerates keeps the former session's fields under its id, as Passport's can", async () => {
