@@ -82,12 +82,12 @@ function isSlip(variable: string, meant: string): boolean {
 
 /** Whether both variables mention a credential. KVRAFT_SCRIPT_FILE does not, although it is near one that does. */
 function resemblesCredential(variable: string, meant: string): boolean {
-  return /SECRET|TLS/.test(meant) && /SECRET|TLS|SSL|CERT|KEY/.test(lettersOf(variable));
+  return /SECRET|TLS/.test(meant) && /SECRET|TLS|SSL|CERT|KEY|_CA(_|$)/i.test(variable);
 }
 
 /** The words of variables that describe something, or belong to another system: KVRAFT_SECRET_ARN holds no secret. */
 const DESCRIPTIVE_WORDS =
-  /(?<!FILE)_(NAME|ID|ARN|REF|URL|URI|TAG|TYPE|MODE|ROLE|SIZE|LEN|TTL|AGE|TIME|DAYS|JWT)(?=_|$)/g;
+  /(?<!FILE)_(NAME|ID|ARN|REF|URL|URI|TAG|TYPE|MODE|ROLE|SIZE|LEN|TTL|AGE|TIME|DAYS|JWT|APP|API|WEB|SSH|ENV)(?=_|$)/g;
 
 /** Whether a variable has a descriptive word that `meant` lacks. */
 function isDescriptive(variable: string, meant: string): boolean {
@@ -105,19 +105,18 @@ const GUESSES: Readonly<Record<string, string>> = {
   DATADIRECTORY: "DATADIR",
   DATAFOLDER: "DATADIR",
   DATAPATH: "DATADIR",
-  ETCDCAFILE: "ETCDTLSCAFILE",
-  ETCDCERTFILE: "ETCDTLSCERTFILE",
-  ETCDKEYFILE: "ETCDTLSKEYFILE",
   SECRETFILEPATH: "SECRETFILE",
   SECRETPATH: "SECRETFILE",
+  // Kubernetes keeps a certificate in a "TLS Secret".
+  TLSSECRET: "TLSCERTFILE",
 };
 
 /** The usual names of each credential, without their separators. */
 const CREDENTIAL_GUESSES: Readonly<Record<string, RegExp>> = {
-  SECRET: /^(CLUSTER|SHARED|AUTH|PEER)?SECRET(KEY|TOKEN)?$/,
-  TLSCAFILE: /^(M?TLS|SSL)(ROOT|TRUSTED)?CA(CERT|BUNDLE)?$/,
-  TLSCERTFILE: /^(M?TLS|SSL)(CERT|CRT|CERTIFICATE)$/,
-  TLSKEYFILE: /^(M?TLS|SSL)(PRIVATE)?KEY$/,
+  SECRET: /^(CLUSTER|SHARED|AUTH|PEER|NODE)?SECRET(KEY|TOKEN)?$/,
+  TLSCAFILE: /^(M?TLS|SSL|PEER|SERVER|NODE|CLIENT|ROOT|TRUSTED)*CA(CERT|BUNDLE)?$/,
+  TLSCERTFILE: /^(M?TLS|SSL|PEER|SERVER|NODE)*(CERT|CRT|CERTIFICATE)$/,
+  TLSKEYFILE: /^(M?TLS|SSL|PEER|SERVER|NODE|PRIVATE)*KEY$/,
 };
 
 /** Returns the letters of the credential's variable that `typed` spells out in other words, if there is one. */
@@ -127,6 +126,9 @@ function guessedCredential(typed: string): string | undefined {
   const [, prefix = "", stem = "", location] = parts.exec(typed) ?? [];
   const name = Object.keys(CREDENTIAL_GUESSES).find((each) => CREDENTIAL_GUESSES[each]?.test(stem));
   if (name === undefined) return undefined;
+  // Without more, KVRAFT_KEY may be a key of the store, and KVRAFT_NODE_KEY an id.
+  const isCredential = name === "SECRET" || /TLS|SSL/.test(stem) || prefix === "ETCD" || location !== undefined;
+  if (!isCredential) return undefined;
   return prefix + (name === "SECRET" && location !== undefined ? "SECRETFILE" : name);
 }
 
