@@ -142,7 +142,8 @@ async function openDormant(directory: StoreDirectory, choice: Choice, nowMs: num
   async function* parts(onBytes: (group: string, bytes: number) => void): AsyncGenerator<BackupPart> {
     for (const group of groups) {
       const stored = partsOfStored(group, kinds.get(group.name) as GroupKind, (bytes) => onBytes(group.name, bytes));
-      yield* isSalvage ? stored : withoutPast(stored, nowMs, refuseSharded);
+      // A group with losses may not replay, so a salvage saves it as it is.
+      yield* lossesOf([group]).length > 0 ? stored : withoutPast(stored, nowMs, refuseSharded);
     }
   }
   return { names, bytes: sizeOf(groups), losses: lossesOf(groups), parts, close };

@@ -173,7 +173,11 @@ test("a group of a sharded store is refused, because its restore needs the other
     await client.shards.init({ count: 4 });
   });
   await using store = await openStore({ dataDir });
-  await expect(collect(store.backup({ groups: ["map"] }))).rejects.toMatchObject({ code: "BACKUP_UNSUPPORTED" });
+  for (const salvage of [false, true]) {
+    await expect(collect(store.backup({ groups: ["map"], salvage }))).rejects.toMatchObject({
+      code: "BACKUP_UNSUPPORTED",
+    });
+  }
   expect(await groupsOf(await collect(store.backup({ omitGroups: ["map"] })))).toEqual(["kv:kv", "users:system"]);
 });
 
