@@ -50,8 +50,8 @@ export interface Users {
 const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], removed: [] } };
 
 /**
- * The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its
- * version.
+ * The limit for each check of the group. A cluster that has just started needs a moment to elect its leaders and to
+ * raise its version.
  */
 const STEP_MS = 4000;
 /**
@@ -59,6 +59,8 @@ const STEP_MS = 4000;
  * slow, and not that it is down.
  */
 const WRITE_MS = 20_000;
+/** The limit for reading the shard map. It has just answered the caller, so a delay is an election or a slow disk. */
+const MAP_MS = 30_000;
 const POLL_MS = 100;
 /** One request copies users for about this long, which keeps it within the RPC timeout. */
 const COPY_MS = 2000;
@@ -71,7 +73,7 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
   const { routes, signal } = context;
   const limits = { signal, timeoutMs: STEP_MS };
   const controller = routes.controller();
-  const state = await controller.state(limits);
+  const state = await controller.state({ signal, timeoutMs: MAP_MS });
   const connection = routes.open(given);
   const client = context.connectTo(given);
   try {

@@ -1,6 +1,6 @@
 // @module-tag slow
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { ALL_SHARDS, failure, folderAt, folderIn, shardedStory, SHARDS } from "../../../harness/sim/sharded-nodes.js";
 
@@ -54,6 +54,29 @@ describe("a sharded store of whole nodes in trouble", () => {
       await nodes.start([3], { clusterId: "other", dataDir: "/other" });
       await nodes.sleep(3000);
       expect(await clerk.get(key)).toBe("v");
+    }),
+  );
+
+  test(
+    "a join outlasts a slow election in the map's cluster, which begins as the group is checked",
+    shardedStory(async (nodes) => {
+      const MAP = [1, 2, 3];
+      const [, east] = await Promise.all([MAP, [4]].map((ids) => nodes.start(ids)));
+      const client = nodes.connect(MAP);
+      await client.shards.init({ count: SHARDS });
+      let outage;
+      for (const id of MAP) {
+        const node = nodes.machines.node(id);
+        const admit = node.admitGroup.bind(node);
+        const others = MAP.filter((other) => other !== id);
+        vi.spyOn(node, "admitGroup").mockImplementation((request) => {
+          if (outage === undefined) for (const other of others) nodes.machines.crash(other);
+          outage ??= nodes.sleep(6000).then(() => nodes.start(others));
+          return admit(request);
+        });
+      }
+      expect((await client.shards.join("east", east!, { timeoutMs: 60_000 })).moves).toHaveLength(SHARDS);
+      expect(outage).toBeDefined();
     }),
   );
 
