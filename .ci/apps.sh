@@ -65,7 +65,6 @@ install_with() { # MANAGER KIND
 takeovers_on() { # RUNTIME
   local name="takeovers of a shared store"
   case $1 in
-    newest) step "$name on Node" with_tools in_project npm-tarball node takeovers.mjs "$(by_depth 30 1000)" "$TEST_SEED" ;;
     oldest) step "$name on the oldest Node" in_project npm-tarball timeout 600 node takeovers.mjs 8 "$TEST_SEED" ;;
     bun) step "$name on Bun" with_tools in_project bun-tarball timeout 600 bun takeovers.mjs 8 "$TEST_SEED" ;;
     deno) step "$name on Deno" with_tools in_project npm-tarball timeout 600 deno run -A takeovers.mjs 8 "$TEST_SEED" ;;

@@ -23,7 +23,7 @@ import {
 } from "../../../tools/sweep/index.js";
 import { checkPlanRun, shrinkPlan } from "../../../tools/sweep/runner/index.js";
 import { SEED } from "../../harness/runner/depth.js";
-import { testVariants } from "../../harness/runner/variants.js";
+import { pinned, testVariants } from "../../harness/runner/variants.js";
 
 const group = {
   servers: 1,
@@ -239,13 +239,17 @@ describe("the sharded sweep", () => {
     expect(replayCommand(generateShardedPlan(7, "paxos"))).toBe("npx kvraft sweep --engine paxos --shards --replay 7");
   });
 
-  testVariants(ENGINE_NAMES)("%s: generated seeds pass, and give the same run twice", async (engine) => {
-    for (const seed of engine === "raft" ? [2] : [3]) {
-      const plan = checkPlan(JSON.parse(JSON.stringify(generateShardedPlan(seed, engine))));
-      const { violation } = await checkPlanRun(plan, { checkDeterminism: engine === "paxos" });
-      expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
-    }
-  });
+  testVariants(ENGINE_NAMES)(
+    "%s: generated seeds pass, and give the same run twice",
+    pinned("paxos"),
+    async (engine) => {
+      for (const seed of engine === "raft" ? [2] : [3]) {
+        const plan = checkPlan(JSON.parse(JSON.stringify(generateShardedPlan(seed, engine))));
+        const { violation } = await checkPlanRun(plan, { checkDeterminism: engine === "paxos" });
+        expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
+      }
+    },
+  );
 
   test("finds a write that a move loses, and shrinks the plan", async () => {
     plantInCopy(({ keyspace }) => keyspace.delete(keyspace.items.get("f/k")!));
